@@ -27,6 +27,11 @@ _PART = re.compile(r"\s*(\d+)(?:\.(\d{1,6}))?\s*([a-zµ]*)")
 _LENGTH_MAX: Final = 100
 
 
+def sooner(one: Usec | None, other: Usec | None) -> Usec | None:
+    """Return the earlier of two deadlines; None is never."""
+    return other if one is None or (other is not None and other < one) else one
+
+
 def parse_span(text: str) -> Usec:
     """Read a time span such as ``1min 30s`` or ``90``; raise ValueError with the reason."""
     total, position, stripped = 0, 0, text.strip()

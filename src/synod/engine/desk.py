@@ -208,7 +208,10 @@ class Desk:
     @property
     def has_suspects(self) -> bool:
         """Whether something may run of an exclusive unit that is annotated here; asked in every step."""
-        return any(unit in self.specs and self.is_exclusive(unit) for unit in (*self.awake, *self._doubts))
+        return self._has_exclusive(self.awake) or self._has_exclusive(self._doubts)
+
+    def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
+        return any(unit in self.specs and self.is_exclusive(unit) for unit in units)
 
     @property
     def has_doubts(self) -> bool:

@@ -48,8 +48,10 @@ class Holds:
     @property
     def deadline(self) -> Usec | None:
         """When the first one has been waited for long enough."""
+        if not self._asking and not self._early:
+            return None
         asking = [until for _, until in self._asking.values()]
-        return min((*asking, *(until for _, until, _ in self._early.values())), default=None)
+        return min((*asking, *(until for _, until, _ in self._early.values())))
 
     def ask(self, client: int, request: ReleaseHold) -> None:
         """Take a hold's question."""

@@ -352,7 +352,7 @@ class Keeper:
         """
         if any(epoch != EPOCH_NONE for epoch in self._open.values()):
             return True
-        return self._desk.has_suspects or any(map(self._may_be_running, self._courses))
+        return self._desk.has_suspects or any(self._may_be_running(unit) for unit in self._courses)
 
     def _may_be_running(self, unit: UnitName) -> bool:
         desk = self._desk

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.desk import Desk
 from synod.engine.messages import LeaseReply, LeaseRequest
 from synod.model.command import NodeState
@@ -85,11 +85,10 @@ class Lease:
     @property
     def deadline(self) -> Usec | None:
         """When to renew, or when the lease passes one of its marks."""
-        marks = [] if self._renew_at is None else [self._renew_at]
         since = self._base if self._base is not None else self._begun_at
         if since is not None and since + self._stop_at > self._desk.now:
-            marks.append(Usec(since + self._stop_at))
-        return min(marks, default=None)
+            return sooner(self._renew_at, Usec(since + self._stop_at))
+        return self._renew_at
 
     @property
     def asked(self) -> int:

@@ -16,7 +16,7 @@ from typing import Final, assert_never
 
 from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import Usec
+from synod.base.usec import Usec, sooner
 from synod.engine import events
 from synod.engine.compaction import GROWTH_BYTES_MIN, Compaction
 from synod.engine.desk import Desk
@@ -128,10 +128,11 @@ class Node:
     def deadline(self) -> Usec | None:
         """Earliest time at which step() wants a Tick."""
         parts = self._parts
-        deadlines = [part.deadline for part in parts.ticking]
-        deadlines += [self.ledger.deadline, parts.duty.deadline, parts.vigil.deadline]
-        deadlines += [parts.tiebreak.deadline]
-        return min((deadline for deadline in deadlines if deadline is not None), default=None)
+        first = sooner(self.ledger.deadline, parts.duty.deadline)
+        for part in parts.ticking:
+            if (due := part.deadline) is not None:
+                first = sooner(first, due)
+        return sooner(first, sooner(parts.vigil.deadline, parts.tiebreak.deadline))
 
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         """Digest one event and return what is to be done, in this order."""

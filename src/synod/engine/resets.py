@@ -47,7 +47,7 @@ class Resets:
     @property
     def deadline(self) -> Usec | None:
         """When to look again."""
-        return min(self._due.values(), default=None)
+        return min(self._due.values()) if self._due else None
 
     def job_done(self, job: int, result: str, seen: LocalUnit) -> None:
         """Note whether a unit runs on after a stop job, such as a mount that is in use."""

@@ -20,7 +20,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.desk import Desk
 from synod.engine.fencing import Fencing
 from synod.engine.hearsay import Hearsay
@@ -94,11 +94,17 @@ class Vigil:
         """When to look again at a silent node."""
         if not self.is_leading:
             return None
-        marks = [mark for name in self._losses for mark in self.marks(name)]
-        marks += [end for end in map(self._lease.ends_at, self._desk.state.nodes) if end is not None]
-        marks += [Usec(since + GIVE_WAY_USEC) for since in self._offered.values()]
-        near = self._fencing.deadline
-        return min((mark for mark in (*marks, *near) if mark > self._desk.now), default=None)
+        marks = [self._lease.ends_at(name) for name in self._desk.state.nodes]
+        marks.extend(self._fencing.deadline)
+        for name in self._losses:
+            marks.extend(self.marks(name))
+        for since in self._offered.values():
+            marks.append(Usec(since + GIVE_WAY_USEC))
+        first: Usec | None = None
+        for mark in marks:
+            if mark is not None and mark > self._desk.now:
+                first = sooner(first, mark)
+        return first
 
     def marks(self, name: NodeName) -> list[Usec]:
         """Say when silence() may come to another conclusion about a node that is not heard."""

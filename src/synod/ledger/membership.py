@@ -104,6 +104,8 @@ class Views:
 
     def open_after(self, index: Index) -> tuple[Configuration, ...]:
         """Return the configuration that the log up to ``index`` ends with, and all that came after it."""
+        if self.changed_at <= index:
+            return (self.current,)
         open_views: list[Configuration] = []
         for begin, view in reversed(self._views):
             open_views.append(view)

@@ -32,6 +32,8 @@ def electorates(open_views: Sequence[Configuration]) -> tuple[tuple[NodeName, ..
     ``open_views`` begin with the one that is known to be committed. The last is in effect; pairs before it
     have a say for as long as it is not known that they have agreed to what followed.
     """
+    if len(open_views) == 1:
+        return (open_views[0].voters,)
     pairs = [view.voters for view in open_views[:-1] if len(view.voters) == PAIR]
     return tuple(dict.fromkeys([open_views[-1].voters, *pairs]))
 

@@ -24,8 +24,8 @@ def reached(voters: Sequence[NodeName], values: Mapping[NodeName, int]) -> int:
     """Return the highest value that a majority of the voters has reached; one without a value has 0."""
     if not voters:
         return 0
-    ranked = sorted((values.get(voter, 0) for voter in voters), reverse=True)
-    return ranked[majority(len(voters)) - 1]
+    ranked = sorted([values.get(voter, 0) for voter in voters])
+    return ranked[-majority(len(voters))]
 
 
 def tally(voters: Sequence[NodeName], votes: Mapping[NodeName, bool]) -> Outcome:

@@ -75,7 +75,7 @@ class Readers:
     @property
     def deadline(self) -> Usec | None:
         """When the oldest open request is given up."""
-        return next(iter(self._asked.values()), None)
+        return next(iter(self._asked.values())) if self._asked else None
 
     @property
     def is_full(self) -> bool:

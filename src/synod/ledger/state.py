@@ -128,7 +128,8 @@ class State:
     @property
     def electors(self) -> tuple[NodeName, ...]:
         """Everyone whose word may count, by name."""
-        return tuple(sorted({voter for voters in self.electorates for voter in voters}))
+        sets = self.electorates
+        return sets[0] if len(sets) == 1 else tuple(sorted({voter for voters in sets for voter in voters}))
 
     @property
     def partner(self) -> NodeName | None:

@@ -28,9 +28,14 @@ class SpecBook:
         self.by_digest.pop(text, None)
 
     def is_same(self, text: str, spec: UnitSpec) -> bool:
-        """Return whether a digest is that of a spec, without computing one."""
+        """Return whether a digest is that of a spec, without computing one.
+
+        Of two that are equal the caller's is kept: it will ask again, and forty fields take long to compare.
+        """
         known = self.by_digest.get(text)
-        return known is spec or known == spec
+        if known is not spec and known == spec:
+            known = self.by_digest[text] = spec
+        return known is spec
 
 
 @dataclass(slots=True)
