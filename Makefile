@@ -33,12 +33,13 @@ check: setup deb ## everything that CI runs: linters, types, contracts, tests, s
 check-fast: setup ## the same without real nodes and with few seeds: a minute or two, for every save
 	@SYNOD_SEEDS=100 $(PYTEST) -m "not system"
 
-# make soak SEEDS=1000 FROM=500 plays the seeds 500 to 1499.
+# make soak SEEDS=1000 FROM=500 plays the seeds 500 to 1499; make -k goes on after one that fails.
 SEEDS := 100000
 FROM := 0
 
 soak: setup ## storms of 100,000 seeds in the simulator (two hours); stops at the first that breaks an invariant
-	@PYTHONPATH=src $(VENV)/bin/python -B tools/soak.py --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak
+	@PYTHONPATH=src $(VENV)/bin/python -B tools/soak.py --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
+		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 
 deb: host ## build/synod_*_all.deb; rebuilt only when a source has changed
 	@packaging/build-deb $(BUILD)

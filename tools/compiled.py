@@ -3,11 +3,13 @@
 
 What is installed and tested stays Python. mypyc knows no ``slots=True``, leaves the constructors of
 dataclasses to the interpreter, and forgets what their hints say in brackets; so the copy has that in words.
+What it would leave to the interpreter in every step is said otherwise there, too: see _Shortcuts.
 """
 
 import ast
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -20,6 +22,20 @@ PACKAGE: Final = "synod"
 INTERPRETED: Final = ("synod.store", "synod.sim.violation")
 """mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError."""
 
+_TICKING: Final = "proposals barriers mirrors patience clients holds orders farewell reporter resets lease"
+IMPLEMENTATIONS: Final = {
+    "engine.guard.Holder": ["engine.keeper.Keeper"],
+    "engine.parts.Ticking": [f"engine.{name}.{name.title()}" for name in _TICKING.split()],
+    "ledger.core.LogCore": ["ledger.machine.Raft"],
+    "sim.agent.Machine": ["sim.machine.Machine"],
+    "sim.clock.Timekeeper": ["sim.clock.Clock", "sim.clock.DriftingClock"],
+    "sim.machine.Watch": ["sim.world.World"],
+    "sim.network.Endpoint": ["sim.agent.Agent"],
+}
+"""All that stands behind a protocol in a storm; mypyc refuses the copy when a class is missing here."""
+REMEMBERED: Final = ("model.payload.decode_command", "model.spec.digest")
+"""Pure functions that every node of a storm calls with the same, and again after each of its restarts."""
+
 _SETUP: Final = """
 from setuptools import setup
 from mypyc.build import mypycify
@@ -27,7 +43,7 @@ from mypyc.build import mypycify
 # Comments are lost, and with them those that excuse errors of these two kinds.
 options = ["--disable-error-code=misc", "--disable-error-code=attr-defined", "--ignore-missing-imports",
            "--explicit-package-bases", "--config-file="]
-modules = mypycify(options + {paths}, opt_level="1", debug_level="0", multi_file=True)
+modules = mypycify(options + {paths}, opt_level="2", debug_level="0", multi_file=True)
 setup(name="compiled", ext_modules=modules)
 """
 
@@ -46,14 +62,14 @@ def compile_modules(names: Iterable[str], source: Path, folder: Path) -> bool:
     shutil.rmtree(folder / PACKAGE, ignore_errors=True)
     shutil.copytree(source / PACKAGE, folder / PACKAGE, ignore=shutil.ignore_patterns("__pycache__"))
     for path in paths:
-        (folder / path).write_text(rewrite((source / path).read_text()))
+        (folder / path).write_text(rewrite(path, (source / path).read_text()))
     with (folder / "log").open("w") as log:
         setup = _SETUP.format(paths=paths)
         options = "build_ext", "--inplace", f"--parallel={os.cpu_count()}"
         result = subprocess.run(
             [sys.executable, "-B", "-c", setup, *options],
             cwd=folder,
-            env={**os.environ, "MYPYPATH": "."},
+            env={**os.environ, "MYPYPATH": ".", "CFLAGS": "-fno-plt -fno-stack-protector"},
             stdout=log,
             stderr=log,
             check=False,
@@ -71,9 +87,65 @@ def _digest(source: Path, paths: list[str]) -> str:
     return known.hexdigest()
 
 
-def rewrite(text: str) -> str:
+def rewrite(path: str, text: str) -> str:
     """Write a module as mypyc wants it."""
-    return f"{ast.unparse(_Records().visit(ast.parse(text)))}\n"
+    name = path.removeprefix(f"{PACKAGE}/").removesuffix(".py").replace("/", ".")
+    return f"{ast.unparse(_Records().visit(_Shortcuts(name).visit(ast.parse(text))))}\n"
+
+
+class _Shortcuts(ast.NodeTransformer):
+    """Says the same in words that compile to direct calls."""
+
+    def __init__(self, module: str) -> None:
+        self._module = module
+        self._origins: dict[str, str] = {}
+        """Imported names, and the modules that they are from."""
+        self._imports: dict[str, None] = {}
+
+    def visit_Module(self, module: ast.Module) -> ast.Module:
+        """Import what the new words need."""
+        self.generic_visit(module)
+        module.body[:0] = ast.parse("\n".join(self._imports)).body
+        return module
+
+    def visit_ImportFrom(self, statement: ast.ImportFrom) -> ast.ImportFrom:
+        """Note where names are from."""
+        origin = (statement.module or "").removeprefix(f"{PACKAGE}.")
+        self._origins |= {one.name: origin for one in statement.names}
+        return statement
+
+    def visit_FunctionDef(self, function: ast.FunctionDef) -> ast.AST:
+        """Name classes for the protocols in hints: of those every attribute is looked up by its name."""
+        for part in ast.walk(function):
+            if isinstance(part, ast.arg | ast.AnnAssign) and part.annotation is not None:
+                part.annotation = _expression(re.sub(r"\w+", self._classes, ast.unparse(part.annotation)))
+        if f"{self._module}.{function.name}" in REMEMBERED:
+            self._imports["import functools"] = None
+            function.decorator_list.append(_expression("functools.lru_cache(256)"))
+        return self.generic_visit(function)
+
+    def _classes(self, word: re.Match[str]) -> str:
+        names = []
+        for one in IMPLEMENTATIONS.get(f"{self._origins.get(word[0], self._module)}.{word[0]}", ()):
+            module, _, name = one.rpartition(".")
+            self._imports["from typing import TYPE_CHECKING"] = None
+            self._imports[f"if TYPE_CHECKING: from {PACKAGE}.{module} import {name} as _{name}"] = None
+            names.append(f"_{name}")
+        return " | ".join(names) or word[0]
+
+    def visit_Call(self, call: ast.Call) -> ast.AST:
+        """Make no union for isinstance(), and no copy of an empty dict."""
+        text = ast.unparse(call)
+        if ast.unparse(call.func) == "isinstance" and isinstance(call.args[1], ast.BinOp):
+            classes = ast.unparse(call.args[1]).replace("| None", "| type(None)")
+            call.args[1] = _expression(classes.replace("|", ","))
+        elif found := re.fullmatch(r"list\((self\.\w+)\.(values|items)\(\)\)", text):
+            return _expression(f"{text} if {found[1]} else []")
+        return self.generic_visit(call)
+
+
+def _expression(text: str) -> ast.expr:
+    return ast.parse(text, mode="eval").body
 
 
 class _Records(ast.NodeTransformer):

@@ -3,14 +3,16 @@
 """Plays the storms of many seeds, over whole machines and over the log alone, on every processor.
 
 ``make soak`` ends with 0 when all of them held, and with 1 at the first that did not: then it says what did
-not hold, and the command that plays the few deeds that are to blame. What else is under way is dropped. A
-seed of which nobody can tell is named, and ends nothing; then the status is 3 in the end.
+not hold, and the command that plays the few deeds that are to blame. What else is under way is dropped;
+``make -k soak`` plays it all, and names every seed that failed. A seed of which nobody can tell is named,
+and ends nothing; then the status is 3 in the end.
 
 Many storms are played in a compiled copy of the package (compiled.py). This process stays Python: first it
 plays some of the seeds as well, which have to be the same to the step, and it judges what fails in the copy.
 """
 
 import argparse
+import gc
 import hashlib
 import multiprocessing
 import os
@@ -34,6 +36,8 @@ CHUNK: Final = 20
 """Seeds that a process plays before it says how far it is."""
 REPORT_SEC: Final = 60.0
 """Between two lines of progress where nobody watches; a terminal sees every chunk."""
+YOUNG_MAX: Final = 20_000
+"""New objects between two collections."""
 COMPILED_MIN: Final = 1000
 """Fewer seeds take less time than to compile, which keeps two processors busy for more than a minute."""
 
@@ -70,10 +74,16 @@ def play_chunk(seeds: range) -> Played:
     return Played(len(seeds), steps, undecided=tuple(undecided), trace=trace.hexdigest())
 
 
-def chunks(first: int, count: int) -> Iterator[range]:
+def collect_rarely() -> None:
+    """Look for garbage about once in a storm: a world is one cycle, which lives to its end."""
+    gc.freeze()
+    gc.set_threshold(YOUNG_MAX, 1, 1)
+
+
+def chunks(first: int, count: int, size: int = CHUNK) -> Iterator[range]:
     """Cut a range of seeds into chunks."""
-    for begin in range(first, first + count, CHUNK):
-        yield range(begin, min(begin + CHUNK, first + count))
+    for begin in range(first, first + count, size):
+        yield range(begin, min(begin + size, first + count))
 
 
 class Progress:
@@ -111,14 +121,20 @@ class Progress:
         )
 
 
-def follow(results: Iterable[Played], progress: Progress, out: TextIO) -> int:
-    """Tell of results until one of them is a failure; return the exit status."""
+def follow(results: Iterable[Played], progress: Progress, out: TextIO, *, keeps_going: bool = False) -> int:
+    """Tell of results until one of them is a failure, or of all; return the exit status."""
+    failed: list[int] = []
     for played in results:
         progress.add(played)
         out.writelines(f"\n{text}\n" for text in played.undecided)
         if played.failed is not None:
             out.write(f"\n{played.why}\nseed {played.failed} failed, after {progress.seeds} seeds\n")
-            return 1
+            if not keeps_going:
+                return 1
+            failed.append(played.failed)
+    if failed:
+        out.write(f"\n{len(failed)} of {progress.seeds} seeds failed: {str(sorted(failed))[1:-1]}\n")
+        return 1
     if progress.undecided:
         held = progress.seeds - progress.undecided
         out.write(f"\n{held} of {progress.seeds} seeds held, {progress.undecided} undecided\n")
@@ -142,17 +158,21 @@ def is_same(executor: Executor, seeds: range) -> bool:
     return replace(other.result(), why="") == replace(one, why="")
 
 
-def soak(first: int, count: int, jobs: int, out: TextIO, *, is_compiled: bool = False) -> int:
+def soak(
+    first: int, count: int, jobs: int, out: TextIO, *, is_compiled: bool = False, keeps_going: bool = False
+) -> int:
     """Play the seeds; return the exit status."""
     sample = range(first, first + min(count, CHUNK))
-    with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn")) as executor:
+    with ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn"), collect_rarely) as executor:
         try:
             if is_compiled and not is_same(executor, sample):
                 out.write(f"seeds {first} to {sample[-1]} differ when compiled: see tools/compiled.py\n")
                 return 1
-            running = [executor.submit(play_chunk, seeds) for seeds in chunks(first, count)]
+            size = 1 if keeps_going else CHUNK  # a chunk ends with its first failure
+            running = [executor.submit(play_chunk, seeds) for seeds in chunks(first, count, size)]
             results = (future.result() for future in as_completed(running))
-            return follow(map(judge, results) if is_compiled else results, Progress(count, out), out)
+            judged = map(judge, results) if is_compiled else results
+            return follow(judged, Progress(count, out), out, keeps_going=keeps_going)
         finally:
             executor.shutdown(cancel_futures=True)
 
@@ -177,12 +197,14 @@ def main(arguments: list[str]) -> int:
     processors = len(os.sched_getaffinity(0))
     parser.add_argument("--jobs", type=int, default=processors, metavar="COUNT", help="processes")
     parser.add_argument("--compiled", type=Path, metavar="FOLDER", help="where to compile for many seeds")
+    parser.add_argument("--keep-going", action="store_true", help="go on after a seed that failed")
     options = parser.parse_args(arguments)
     if options.seeds < 1 or options.jobs < 1 or options.first < 0:
         parser.error("a seed is not negative; seeds and jobs are at least 1")
     is_compiled = bool(options.compiled) and options.seeds >= COMPILED_MIN
     is_compiled = is_compiled and use_compiled(options.compiled, sys.stdout)
-    return soak(options.first, options.seeds, options.jobs, sys.stdout, is_compiled=is_compiled)
+    return soak(options.first, options.seeds, options.jobs, sys.stdout, is_compiled=is_compiled,
+                keeps_going=options.keep_going)  # fmt: skip
 
 
 if __name__ == "__main__":

@@ -40,7 +40,7 @@ _FileEffect = (
 Replied = Callable[[int, str], None]
 Exited = Callable[[Waiter, int, str], None]
 
-_decode: Final = lru_cache(maxsize=256)(decode_message)
+_decode: Final = lru_cache(maxsize=4096)(decode_message)
 """What goes to all peers is the same bytes, and a message once read is never changed."""
 
 

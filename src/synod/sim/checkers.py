@@ -274,9 +274,9 @@ class LogChecker(Checker):
         agent = machine.agent
         if agent is None:
             return
-        image = self._images.setdefault(machine.name, _Image())
+        image = self._images.get(machine.name)
         life = (machine.boots, agent.node.desk.agent)
-        if image.life != life:
+        if image is None or image.life != life:
             stored = machine.disk.stored
             entries = {entry.index: entry for entry in stored.entries}
             self._images[machine.name] = image = _Image(life=life, commit=stored.base[0], entries=entries)

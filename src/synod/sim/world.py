@@ -28,9 +28,6 @@ from synod.sim.network import Network
 from synod.sim.violation import StuckError
 
 PORT: Final = 7000
-_TALK: Final = (events.Tick, events.Received, events.Persisted)
-_BULK: Final = (effects.Send, Persist)
-"""What the trace has in short, and what it leaves out: most of all that happens."""
 
 
 @dataclass(slots=True, eq=False)
@@ -242,13 +239,14 @@ class World:
         """Let a node digest an event."""
         assert machine.agent is not None
         self.steps += 1
-        if isinstance(event, _TALK):
+        # Most of all that happens is talk: the trace has it in short, and leaves out what is sent or written.
+        if isinstance(event, events.Tick | events.Received | events.Persisted):
             self._trace.update(f"{self.clock.now} {machine.name} {type(event).__name__}\n".encode())
         else:
             self._note(f"{machine.name} <- {event}")
         asked = machine.agent.node.step(event, machine.clock.now)
         for effect in asked:
-            if not isinstance(effect, _BULK):
+            if not isinstance(effect, effects.Send | Persist):
                 self._note(f"{machine.name} -> {effect}")
         for checker in self._checkers:
             checker.stepped(machine, asked)
