@@ -2,6 +2,7 @@
 """The machine is reset when the fuse's process lives on after its time, and in no other case."""
 
 import asyncio
+import os
 import subprocess
 from collections.abc import Iterator
 
@@ -37,3 +38,21 @@ async def test_a_fuse_that_was_put_out_resets_nothing(fuse: subprocess.Popen[byt
     fuse.wait()
     await asyncio.sleep(SPAN_SEC * 1.5)
     assert not resets
+
+
+async def test_a_new_fuse_is_not_held_to_the_time_of_the_last(fuse: subprocess.Popen[bytes]) -> None:
+    resets: list[str] = []
+    backstop = Backstop(lambda: resets.append("reset"), SPAN_SEC)
+    backstop.fed(fuse.pid)
+    backstop.follow(os.getpid())
+    await asyncio.sleep(SPAN_SEC * 1.5)
+    assert not resets
+
+
+async def test_a_process_that_nobody_reaps_resets_the_machine(fuse: subprocess.Popen[bytes]) -> None:
+    reset = asyncio.Event()
+    backstop = Backstop(reset.set, SPAN_SEC)
+    backstop.fed(fuse.pid)
+    fuse.kill()
+    backstop.follow(fuse.pid)
+    await asyncio.wait_for(reset.wait(), 5)

@@ -1,67 +1,107 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The fuse is fed when PID 1 answers, by whatever way, and only then."""
+"""The fuse is fed when PID 1 reads its notifications, and only then. As root: it speaks for a process."""
 
 import asyncio
-import os
+import contextlib
 import socket
+import struct
+import subprocess
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from synod.agent.fusefeeder import FuseFeeder
+from synod.agent.fusefeeder import SILENT_FEEDS, FuseFeeder
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.clock import now
-from synod.systemd.bus import NotConnectedError
+
+_CREDENTIALS = struct.Struct("iII")
 
 
 class Manager:
-    """PID 1 behind a bus that may stand still."""
+    """PID 1 with its fuse, behind a bus that may stand still."""
 
-    def __init__(self) -> None:
-        self.is_frozen = False
-        self.is_gone = False
-        self.thawed = asyncio.Event()
+    def __init__(self, folder: Path) -> None:
+        self.path, self.shown = folder / "notify", folder / "shown"
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        self.socket.bind(str(self.path))
+        self.fuse = subprocess.Popen(("sleep", "60"))
+        self.fed: list[int] = []
+        self.bus = asyncio.Event()
+        self.bus.set()
+        self.feeder = FuseFeeder(self, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
 
     async def main_pid(self, unit: str) -> int:
-        if self.is_gone:
-            raise NotConnectedError("not connected to the message bus")
-        if self.is_frozen:
-            await self.thawed.wait()
-        return os.getpid()
+        await self.bus.wait()
+        return self.fuse.pid
+
+    def read(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            while True:  # the kernel closes a descriptor for which there is no room
+                text, (sender,), _, _ = self.socket.recvmsg(100, socket.CMSG_SPACE(_CREDENTIALS.size))
+                if text == b"WATCHDOG=1":
+                    self.fed.append(_CREDENTIALS.unpack(sender[2])[0])
+
+    async def feed(self, seconds: float = 3, *, busy_sec: float = 0) -> list[int]:
+        """Return the processes that were fed, while PID 1 read nothing at first."""
+        loop, self.fed = asyncio.get_running_loop(), []
+        self.feeder.feed(Usec(now() + int(seconds * USEC_PER_SEC)))
+        tasks = set(self.feeder._tasks)
+        await asyncio.sleep(busy_sec)
+        loop.add_reader(self.socket, self.read)
+        await asyncio.gather(*tasks)
+        loop.remove_reader(self.socket)
+        self.read()
+        return self.fed
+
+    def put_out(self) -> None:
+        self.fuse.kill()
+        self.fuse.wait()
 
 
-def feeds(receiver: socket.socket) -> int:
-    count = 0
-    while True:
-        try:
-            assert receiver.recv(100) == b"WATCHDOG=1"
-        except BlockingIOError:
-            return count
-        count += 1
+@pytest.fixture
+async def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Manager]:
+    manager = Manager(tmp_path)
+    monkeypatch.setattr(manager.feeder._backstop, "_reset", lambda: None)  # not the machine of the tests
+    yield manager
+    manager.put_out()
+    manager.socket.close()
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="speaks for another process")
-@pytest.mark.parametrize(("answer", "count"), [(f"echo {os.getpid()}", 1), ("sleep 5", 0), ("exit 1", 0)])
-async def test_a_frozen_bus_is_gone_around_but_not_a_frozen_manager(
-    tmp_path: Path, answer: str, count: int
+async def test_a_manager_that_stands_still_finds_no_old_feed_when_it_goes_on(manager: Manager) -> None:
+    assert await manager.feed() == [manager.fuse.pid]
+    assert await manager.feed(0.05, busy_sec=0.1) == []
+    assert await manager.feed() == [manager.fuse.pid]
+
+
+async def test_a_manager_that_is_too_busy_for_questions_is_fed(
+    manager: Manager, caplog: pytest.LogCaptureFixture
 ) -> None:
-    manager = Manager()
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as receiver:
-        receiver.bind(str(tmp_path / "notify"))
-        feeder = FuseFeeder(manager, tmp_path / "notify", ("/bin/sh", "-c", answer))  # type: ignore[arg-type]
+    assert await manager.feed() == [manager.fuse.pid]
+    manager.bus.clear()
+    for _ in range(3 * SILENT_FEEDS):
+        assert await manager.feed() == [manager.fuse.pid]
+    assert caplog.text.count("The message bus does not answer") == 1
 
-        async def feed() -> int:
-            feeder.feed(Usec(now() + 5 * USEC_PER_SEC))
-            await asyncio.wait(feeder._tasks)
-            return feeds(receiver)
 
-        assert await feed() == 1
-        manager.is_frozen = True
-        assert [await feed() for _ in range(3)] == [count] * 3
-        manager.thawed.set()
-        await asyncio.sleep(0)
-        manager.is_gone = True
-        assert [await feed() for _ in range(3)] == [count] * 3
-        manager.is_gone = manager.is_frozen = False
-        await asyncio.sleep(0)
-        assert await feed() == 1
+async def test_a_full_queue_costs_no_feed(manager: Manager) -> None:
+    with contextlib.suppress(BlockingIOError):
+        for _ in range(10_000):
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as other:
+                other.sendto(b"STATUS=waiting", str(manager.path))
+    assert await manager.feed(busy_sec=0.05) == [manager.fuse.pid]
+
+
+async def test_behind_a_frozen_bus_systemctl_names_the_process(manager: Manager) -> None:
+    manager.bus.clear()
+    assert await manager.feed() == []
+    manager.shown.write_text(f"{manager.fuse.pid}\n")
+    assert await manager.feed() == [manager.fuse.pid]
+
+
+async def test_a_fuse_that_was_lit_anew_is_fed(manager: Manager) -> None:
+    assert await manager.feed() == [manager.fuse.pid]
+    manager.put_out()
+    manager.fuse = subprocess.Popen(("sleep", "60"))  # noqa: ASYNC220
+    assert await manager.feed() == [manager.fuse.pid]

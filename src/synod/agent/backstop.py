@@ -10,6 +10,7 @@ import contextlib
 import ctypes
 import logging
 import os
+import select
 import signal
 import threading
 from collections.abc import Callable
@@ -47,24 +48,44 @@ class Backstop:
         """A descriptor of the fuse's process: its number alone may soon be another one's."""
         self._timer: asyncio.TimerHandle | None = None
 
+    @property
+    def pid(self) -> int:
+        """The process that is followed; 0 when there is none, or it has ended."""
+        if self._process is None:
+            return 0
+        ends = select.poll()
+        ends.register(self._process, select.POLLIN)
+        return 0 if ends.poll(0) else self._pid
+
     def fed(self, pid: int) -> None:
         """Expect the end of the fuse's process, unless it is fed again in time."""
         if self._timer is not None:
             self._timer.cancel()
-        if pid != self._pid:
-            self._take(pid)
+        self.follow(pid)
         self._timer = asyncio.get_running_loop().call_later(self._overdue_sec, self._look)
 
-    def _take(self, pid: int) -> None:
+    def follow(self, pid: int) -> None:
+        """Take a process for that of the fuse; nothing is expected of a new one before it is fed."""
+        if pid == self._pid and not self._is_reaped:
+            return
+        if self._timer is not None:
+            self._timer.cancel()
         if self._process is not None:
             os.close(self._process)
         self._pid, self._process = pid, None
         with contextlib.suppress(ProcessLookupError):
             self._process = os.pidfd_open(pid)
 
+    @property
+    def _is_reaped(self) -> bool:
+        """Whether PID 1 has seen to the end of the process: the fuse was put out, or lit anew."""
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(self._process, 0)
+                return False
+        return True
+
     def _look(self) -> None:
         self._timer = None
-        if self._process is not None:
-            with contextlib.suppress(ProcessLookupError):  # put out, or lit anew by another process
-                signal.pidfd_send_signal(self._process, 0)
-                self._reset()
+        if not self._is_reaped:
+            self._reset()

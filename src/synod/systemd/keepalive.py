@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Keep-alive messages to PID 1 on behalf of another process, and whether PID 1 reads them now.
+
+PID 1 reads its notification socket before anything else, so it answers there while hundreds of jobs keep
+every question on the bus waiting. Source: sd_notify(3), WATCHDOG=1 and BARRIER=1; unix(7).
+"""
+
+import asyncio
+import os
+import socket
+import struct
+from pathlib import Path
+
+
+def send_watchdog(path: Path, pid: int) -> bool:
+    """Send WATCHDOG=1 as if it came from a process, which needs CAP_SYS_ADMIN; return whether it left."""
+    credentials = struct.pack("iII", pid, os.getuid(), os.getgid())
+    return _send(path, b"WATCHDOG=1", socket.SCM_CREDENTIALS, credentials)
+
+
+async def pass_barrier(path: Path) -> bool:
+    """Wait until PID 1 has read all that was sent so far; False, at once, when it cannot be asked.
+
+    It says so by closing a pipe. The caller limits the time.
+    """
+    loop, closed = asyncio.get_running_loop(), asyncio.Event()
+    try:
+        ours, theirs = os.pipe()
+    except OSError:
+        return False
+    was_sent = _send(path, b"BARRIER=1", socket.SCM_RIGHTS, struct.pack("i", theirs))
+    os.close(theirs)
+    try:
+        loop.add_reader(ours, closed.set)
+        return was_sent and await closed.wait()
+    finally:
+        loop.remove_reader(ours)
+        os.close(ours)
+
+
+def _send(path: Path, text: bytes, kind: int, ancillary: bytes) -> bool:
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sender:
+            sender.sendmsg([text], [(socket.SOL_SOCKET, kind, ancillary)], 0, os.fspath(path))
+    except OSError:  # mostly a queue that is full
+        return False
+    return True
