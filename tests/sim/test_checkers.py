@@ -10,7 +10,7 @@ from scenario import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, wh
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.barriers import Barriers
-from synod.engine.clients import Clients
+from synod.engine.boot import BootWishes
 from synod.engine.desk import Desk
 from synod.engine.events import DevicesLoaded
 from synod.engine.exports import Exports
@@ -420,11 +420,11 @@ def boots_over_what_was_said(patch: Patch) -> None:
     def wish(self: ClusterState, command: Wish, index: int) -> Change:
         return apply(self, replace(command, only_if_absent=False), index)
 
-    say = Clients._wish_as_booted
+    say = BootWishes.look
 
-    def wish_as_booted(self: Clients) -> None:
+    def wish_as_booted(self: BootWishes) -> None:
         rows = self._desk.state.rows
-        kept = {unit: rows[unit].desired for unit in self._at_boot if unit in rows}
+        kept = {unit: rows[unit].desired for unit in self._units if unit in rows}
         for unit in kept:
             rows[unit].desired = None
         say(self)
@@ -432,7 +432,7 @@ def boots_over_what_was_said(patch: Patch) -> None:
             rows[unit].desired = desired
 
     patch.setattr(ClusterState, "_wish", wish)
-    patch.setattr(Clients, "_wish_as_booted", wish_as_booted)
+    patch.setattr(BootWishes, "look", wish_as_booted)
 
 
 def takes_every_stop_for_a_wish(patch: Patch) -> None:

@@ -51,6 +51,13 @@ def test_the_first_failure_ends_it() -> None:
     assert next(results).seeds == 20
 
 
+def test_who_keeps_going_is_told_of_all_failures() -> None:
+    out = io.StringIO()
+    results = [Played(1, 90, 2, "I1 copies"), Played(1, 90, 0, "I3 stop"), Played(1, 90)]
+    assert follow(results, Progress(3, out), out, keeps_going=True) == 1
+    assert out.getvalue().endswith("2 of 3 seeds failed: 0, 2\n")
+
+
 def test_what_nobody_can_judge_ends_nothing_and_is_said_in_the_end() -> None:
     out = io.StringIO()
     results = iter([Played(20, 1000, undecided=("seed 7 is undecided: too many",)), Played(20, 1000)])

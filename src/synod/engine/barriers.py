@@ -86,6 +86,11 @@ class Barriers:
             return None
         return min((own.repeat_at for own in self._own.values() if not own.is_answered), default=None)
 
+    @property
+    def going(self) -> frozenset[UnitName]:
+        """The providers whose barriers are raised or served here."""
+        return frozenset([*self._own, *(served.unit for served in self._served.values())])
+
     def is_raised(self, unit: UnitName) -> bool:
         """Whether a provider on this node is about to go down."""
         return unit in self._own

@@ -11,6 +11,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.boot import BootWishes
 from synod.engine.desk import Desk
 from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
@@ -42,8 +43,6 @@ GATE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """How long an await leaves the wish to the gate of whoever needs the provider: asked for alone, and a moment
 earlier, the provider might be placed where that unit may not follow it.
 """
-AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
-"""How long the wish of a boot is repeated: a quorum may boot slower than this node."""
 ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
 STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
@@ -52,6 +51,8 @@ each costs PID 1 a message, and most starts are over sooner.
 """
 JUDGE_USEC: Final = Usec(50 * USEC_PER_MSEC)
 """Between two verdicts on a start that waits: to judge 50 at every event took longer than the starts."""
+VERDICT_USEC: Final = Usec(4 * USEC_PER_MSEC)
+"""The same for each of them when they are many: the share of the time that verdicts take must not grow."""
 
 
 class Clients:
@@ -79,10 +80,11 @@ class Clients:
         """
         self._met: dict[UnitName, Usec] = {}
         """When units came into the log that were not in it when this node began to follow it."""
-        self._at_boot: dict[UnitName, None] = {}
-        """Units that the boot asked for before the cluster could say whether they need a wish."""
+        self._boot = BootWishes(desk, proposals)
         self._judge_at = NEVER
         self._is_put_off = False
+        self.touched: dict[UnitName, None] = {}
+        """Units of which there is news since the last look."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -171,19 +173,8 @@ class Clients:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
         if isinstance(request, Place):
             self._keeper.wanted_at_boot(request.unit)
-            self._at_boot[request.unit] = None
+            self._boot.add(request.unit)
         self._reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
-
-    def _wish_as_booted(self) -> None:
-        """Say what the boot asked for, once it is known which units need a wish and which have one."""
-        for unit in list(self._at_boot):
-            row = self._desk.row(unit)
-            if row.spec is None or not self._desk.is_settled:
-                continue
-            del self._at_boot[unit]
-            if row.spec.is_exclusive and row.desired is None:
-                wish = Wish(unit=unit, desired=Desired.STARTED, node=self._desk.me, only_if_absent=True)
-                self._proposals.put(wish, lambda _: None, patience=AT_BOOT_USEC)
 
     # The wish
 
@@ -271,12 +262,17 @@ class Clients:
 
     def look(self) -> None:
         """Answer whoever can be answered; tell the others what they wait for."""
-        self._wish_as_booted()
+        touched, self.touched = self.touched, {}
+        self._boot.look()
         is_due = self._judge_at <= self._desk.now
         self._is_put_off = not is_due
         if is_due:
-            self._judge_at = Usec(self._desk.now + JUDGE_USEC)
+            self._judge_at = Usec(self._desk.now + max(JUDGE_USEC, VERDICT_USEC * len(self._waiting)))
+        is_calm = not is_due and self._desk.is_settled
         for one in list(self._waiting.values()):
+            if is_calm and one.is_resting and one.request.unit not in touched:
+                continue
+            one.is_resting = False
             if one.wish_at != NEVER:
                 self._wish_if_nobody_else(one)
             if self._is_called_off(one):
@@ -343,6 +339,8 @@ class Clients:
             case _ if is_due or self._readiness.is_up(one.unit):
                 one.is_judged = True
                 self._pronounce(one, self._judge.verdict(one.unit))
+            case Want():
+                one.is_resting = True
 
     def _pronounce(self, one: Waiting, verdict: Verdict) -> None:
         row = self._desk.row(one.unit)

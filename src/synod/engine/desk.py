@@ -40,8 +40,8 @@ class Desk:
         self.agent: Final = agent
         self.state = ClusterState()
         self.local: dict[UnitName, LocalUnit] = {}
-        self.awake: dict[UnitName, None] = {}
-        """Those of them of which something runs."""
+        self.awake, self.ending = dict[UnitName, None](), dict[UnitName, None]()
+        """Those of them of which something runs, and those that have a stop job."""
         self.specs: dict[UnitName, UnitSpec] = {}
         """This node's own annotations, adopted or not."""
         self.connected: dict[NodeName, None] = {}
@@ -194,6 +194,10 @@ class Desk:
             self.awake.pop(unit.unit, None)
         else:
             self.awake[unit.unit] = None
+        if unit.job == "stop":
+            self.ending[unit.unit] = None
+        else:
+            self.ending.pop(unit.unit, None)
 
     def looked(self, look: int) -> None:
         """Note that a unit was read since it came into doubt, unless it has come into doubt again."""

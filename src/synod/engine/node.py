@@ -33,7 +33,7 @@ from synod.ledger import events as log_events
 from synod.ledger.core import LogCore
 from synod.ledger.effects import Committed, Install
 from synod.ledger.events import Answered
-from synod.model.command import CloseLog, NodeState
+from synod.model.command import CloseLog, NodeState, Observe, Plan, Release, Wish
 from synod.model.image import decode_state, encode_state
 from synod.model.payload import decode_command
 from synod.model.state import ClusterState
@@ -305,6 +305,7 @@ class Node:
         edges, parts = self.state.edges, self._parts
         concerned = (edges.named_by, edges.needed_by, edges.before, edges.after_any, edges.stopped_with,
                      edges.conflicts, edges.serialized)  # fmt: skip
+        parts.clients.touched.update(touched)
         around = dict(touched)
         for unit in touched:
             parts.mirrors.look(unit)
@@ -339,6 +340,8 @@ class Node:
         command = decode_command(entry.payload)
         change = self.state.apply(command, entry.index)
         self._compaction.applied(command, change)
+        if not isinstance(command, Wish | Plan | Observe | Release):  # those of every start and stop
+            parts.reporter.compare_again()
         self.desk.touch(change.units)
         for unit in change.units:
             parts.clients.meet(unit)
@@ -373,6 +376,7 @@ class Node:
         desk.is_registered = desk.is_registered and (desk.is_stopping or desk.is_leaving)
         self.ledger.is_reluctant = desk.is_witness
         self._compaction.installed(snapshot)
+        parts.reporter.compare_again()
         for unit in desk.state.rows:
             parts.clients.meet(unit)
         parts.links.look()

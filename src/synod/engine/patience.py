@@ -9,7 +9,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.desk import Desk
+from synod.engine.desk import NO_UNIT, Desk
 from synod.engine.verdict import Judge
 
 AGAIN_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -21,7 +21,8 @@ class Patience:
     def __init__(self, desk: Desk, judge: Judge) -> None:
         self._desk = desk
         self._judge = judge
-        self._waiting: dict[UnitName, None] = {}
+        self._waiting: dict[UnitName, UnitName] = {}
+        """Who waits, and one for which it does."""
         self._again_at = Usec(0)
 
     @property
@@ -35,12 +36,13 @@ class Patience:
         is_here = unit in desk.specs and (desk.grant(unit) is not None or not desk.is_exclusive(unit))
         is_shut = desk.seen(unit).is_down or desk.is_without_hold(unit)
         is_meant = is_here and is_shut and desk.row(unit).is_due
-        if not is_meant or self._judge.pending(unit) is None:
+        pending = self._judge.pending(unit, self._waiting.get(unit, NO_UNIT)) if is_meant else None
+        if pending is None:
             self._waiting.pop(unit, None)
             return
         if not self._waiting:
             self._again_at = Usec(desk.now + AGAIN_USEC)
-        self._waiting[unit] = None
+        self._waiting[unit] = pending
 
     def tick(self) -> None:
         """Look at all that wait."""

@@ -42,8 +42,8 @@ class Reporter:
         """Nodes that this one could fence; None until its devices have been asked."""
         self._is_registering = False
         self._is_reporting = False
-        self._compared: tuple[int, dict[UnitName, UnitSpec]] | None = None
-        """The entry up to which the log was found to know these annotations: they are compared once."""
+        self._compared: dict[UnitName, UnitSpec] | None = None
+        """The annotations that the log was found to know: they are compared once."""
         self._observed: dict[UnitName, str] = {}
         self._observe_at: Usec | None = None
         self._is_observing = False
@@ -106,15 +106,15 @@ class Reporter:
         )
         self._proposals.put(command, settled, patience=FOR_EVER)
 
+    def compare_again(self) -> None:
+        """Note that the log may know other annotations of this node than before."""
+        self._compared = None
+
     def _report_specs(self) -> None:
         desk = self._desk
-        if self._is_reporting or (
-            self._compared is not None
-            and self._compared[0] == desk.state.applied
-            and self._compared[1] is desk.specs
-        ):
+        if self._is_reporting or self._compared is desk.specs:
             return
-        self._compared = (desk.state.applied, desk.specs)
+        self._compared = desk.specs
         known = {
             unit: row.reports[desk.me] for unit, row in desk.state.rows.items() if desk.me in row.reports
         }

@@ -54,6 +54,8 @@ class Judge:
         self._readiness = readiness
         self._barriers = barriers
         self.places: Final = Places(desk)
+        self._missed: dict[UnitName, UnitName] = {}
+        """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
 
     # May it start on this node, now?
 
@@ -77,8 +79,11 @@ class Judge:
             is_going = barriers.is_raised(name) or barriers.is_served(name)
             return not is_going and self._readiness.serves(name, spec, is_sure=not is_running)
 
-        if not all(serves(name) or self._is_over(name, spec) for name in spec.needed):
-            return False
+        needed, missed = spec.needed, self._missed.pop(unit, NO_UNIT)
+        for name in (missed, *needed) if missed in needed else needed:
+            if not serves(name) and not self._is_over(name, spec):
+                self._missed[unit] = name
+                return False
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
         return not self.pending(unit)
@@ -88,20 +93,18 @@ class Judge:
         is_to_last = name in spec.binds_to or name in spec.requisite
         return not is_to_last and self._desk.row(name).is_done
 
-    def pending(self, unit: UnitName) -> UnitName | None:
-        """Name a unit that this one comes after and that is on its way up."""
+    def pending(self, unit: UnitName, likely: UnitName = NO_UNIT) -> UnitName | None:
+        """Name a unit that this one comes after and that is on its way up; ``likely`` if that is one."""
         names = dict.fromkeys(self._desk.state.edges.after.get(unit, {}))
         own, spec = self._desk.specs.get(unit), self._desk.spec(unit)
         if own is not None:
             names |= dict.fromkeys(own.after)
         if spec is not None and not any(self._readiness.serves(name, spec) for name in spec.after_any):
             names |= dict.fromkeys(spec.after_any)
-        rising = (
-            name
-            for name in names
-            if name != unit and not self._readiness.serves(name, spec) and self._is_growing(name)
-        )
-        return next(rising, None)
+        for name in [likely, *names] if likely in names else list(names):
+            if name != unit and not self._readiness.serves(name, spec) and self._is_growing(name):
+                return name
+        return None
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
@@ -395,14 +398,13 @@ class Judge:
         if self.is_held(unit):
             return True
         needed = spec.needed
-        if any(self._barriers.is_raised(name) or self._barriers.is_served(name) for name in needed):
+        if not self._barriers.going.isdisjoint(needed):
             return True
         felled = [self._barriers.felled[name] for name in needed if name in self._barriers.felled]
         if felled and max(felled) + NEWS_USEC > self._desk.now:
             return True
-        mirrors = [mirror for name in needed for mirror in (mirror_of(name), bound_of(name))]
-        # An earlier agent may have begun this.
-        return any(self._desk.seen(mirror).job == "stop" for mirror in mirrors)
+        ending = self._desk.ending  # an earlier agent may have begun this
+        return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)
 
     def is_wished_down(self, unit: UnitName) -> bool:
         """Whether the cluster itself wants the unit down here."""

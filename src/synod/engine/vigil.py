@@ -98,8 +98,7 @@ class Vigil:
         marks.extend(self._fencing.deadline)
         for name in self._losses:
             marks.extend(self.marks(name))
-        for since in self._offered.values():
-            marks.append(Usec(since + GIVE_WAY_USEC))
+        marks += [Usec(since + GIVE_WAY_USEC) for since in self._offered.values()]
         first: Usec | None = None
         for mark in marks:
             if mark is not None and mark > self._desk.now:

@@ -34,6 +34,8 @@ class Waiting:
     """The entry of its own wish, if it needed one."""
     is_judged: bool = False
     """Whether there was a verdict, so that the next one can wait."""
+    is_resting: bool = False
+    """Whether nothing but news of its own unit, or the next verdict, can end its wait."""
     has_job: bool = False
     """Whether PID 1 has shown the start that a gate belongs to."""
     is_read: bool = False

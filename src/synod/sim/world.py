@@ -239,7 +239,7 @@ class World:
         """Let a node digest an event."""
         assert machine.agent is not None
         self.steps += 1
-        # Most of all that happens is talk: the trace has it in short, and leaves out what is sent or written.
+        # Most of all that happens is talk: the trace has it in short, without what is sent or written.
         if isinstance(event, events.Tick | events.Received | events.Persisted):
             self._trace.update(f"{self.clock.now} {machine.name} {type(event).__name__}\n".encode())
         else:
