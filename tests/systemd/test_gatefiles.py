@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.errors import StorageError
-from synod.systemd.gatefiles import GateFiles, Grant
+from synod.systemd.gatefiles import SAMPLE_MAX, GateFiles, Grant
 from synod.systemd.paths import Paths
 
 
@@ -220,6 +220,21 @@ def test_what_somebody_changed_is_written_again(files, paths):
     path.symlink_to(paths.environments / "db.service")
     assert len(files.mend()) == 1
     assert files.grants() == {"db.service": grant()}
+
+
+def test_in_quiet_folders_a_few_files_are_compared_at_a_time_and_new_ones_found_at_once(files, paths):
+    units = [f"u{number}.service" for number in range(4 * SAMPLE_MAX)]
+    for unit in units:
+        files.mark_up(unit)
+    assert files.mend() == files.mend() == ()
+    (paths.up / units[0]).write_text("overwritten in place")
+    assert [len(files.mend()) for _ in range(4)] == [0, 0, 0, 1]
+    for forged in (paths.lease, paths.grants / "web.service"):
+        assert files.mend() == files.mend() == ()
+        forged.touch()
+        os.utime(forged.parent, ns=(0, 0))  # which hides nothing
+        assert len(files.mend()) == 1
+        assert not forged.exists()
 
 
 def test_the_files_of_an_earlier_agent_are_taken_over(files, paths):

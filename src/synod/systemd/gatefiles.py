@@ -10,6 +10,7 @@ not outlive it. Source: systemd.unit(5), ConditionPathExists=.
 import contextlib
 import os
 import stat
+from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +22,9 @@ from synod.systemd.paths import Paths
 
 GRANT_BYTES_MAX: Final = 4096
 """A grant is three short lines; whatever is longer was not written by us."""
+
+SAMPLE_MAX: Final = 8
+"""Files that one look compares while their folders are unchanged: it must not cost more with more units."""
 
 _SOURCE: Final = "SYNOD_SOURCE="
 _NEW: Final = ".new"
@@ -55,13 +59,15 @@ class GateFiles:
         self._paths = paths
         self._known: dict[str, _Written] = {}
         """What this agent has written, or taken over from the one before it, by path."""
+        self._folders = (paths.grants, paths.environments, paths.up, paths.stops)
+        self._folder_marks: deque[list[tuple[int, ...]]] = deque(maxlen=2)
+        """At the last two listings: a change right after the first may have got the same time stamp."""
+        self._unsampled: list[str] = []
 
     def prepare(self) -> None:
         """Make the directories, and remove what an interrupted write left."""
         with _refused("make", self._paths.runtime):
-            for directory in (
-                self._paths.grants, self._paths.up, self._paths.environments, self._paths.stops,
-            ):  # fmt: skip
+            for directory in self._folders:
                 directory.mkdir(mode=0o755, parents=True, exist_ok=True)
                 (directory / _NEW).unlink(missing_ok=True)
             (self._paths.runtime / _NEW).unlink(missing_ok=True)
@@ -155,10 +161,15 @@ class GateFiles:
     def mend(self) -> tuple[str, ...]:
         """Remove what this agent did not write, and write again what was changed; return what that was.
 
-        A file that somebody put there is no grant: only the log gives one.
+        A file that somebody put there is no grant: only the log gives one. It changes its folder, and is
+        found at once; one that was overwritten in place opens no gate, and is found in its turn.
         """
+        with _refused("list", self._paths.runtime):
+            marks = [_mark(folder.stat()) for folder in self._folders]
+            is_quiet = list(self._folder_marks) == [marks, marks]
+            found = sorted(self._sample() if is_quiet else self._present())
         told = []
-        for path, mark in sorted(self._present()):
+        for path, mark in found:
             known = self._known.get(path)
             if known is None:
                 _unlink(Path(path))
@@ -166,12 +177,22 @@ class GateFiles:
             elif mark != known.mark and _text(Path(path)) != known.text:
                 self._write(Path(path), known.text)
                 told.append(f"'{path}' was changed by somebody; written again")
+        self._folder_marks.append(marks)
         return tuple(told)
+
+    def _sample(self) -> Iterator[tuple[str, tuple[int, ...]]]:
+        """Yield the lease and the next few files, as _present() does."""
+        self._unsampled = self._unsampled or list(self._known)
+        some = self._unsampled[-SAMPLE_MAX:]
+        del self._unsampled[-SAMPLE_MAX:]
+        for path in dict.fromkeys([*some, str(self._paths.lease)]):
+            with contextlib.suppress(FileNotFoundError):
+                yield path, _mark(os.lstat(path))
 
     def _present(self) -> Iterator[tuple[str, tuple[int, ...]]]:
         """Yield what is there, with what tells one file from another without opening it."""
         paths = self._paths
-        for folder in (paths.grants, paths.environments, paths.up, paths.stops):
+        for folder in self._folders:
             with _refused("list", folder), os.scandir(folder) as entries:
                 for entry in entries:
                     if entry.path in self._known or is_unit_name(entry.name):
@@ -213,14 +234,18 @@ def _check_incarnation(text: str) -> None:
 
 def _replace(path: Path, text: str) -> None:
     """Write by rename: readers see old contents or new, and a symbolic link in the way is replaced."""
-    new = path.parent / _NEW
+    new = f"{path.parent}/{_NEW}"
     with _refused("write", path):
         descriptor = os.open(
             new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o644
         )
-        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-            file.write(text)
-        new.replace(path)
+        try:
+            data = text.encode()
+            while data:
+                data = data[os.write(descriptor, data) :]
+        finally:
+            os.close(descriptor)
+        os.replace(new, path)  # noqa: PTH105 (Path and a file object cost more than the four system calls)
 
 
 def _unlink(path: Path) -> bool:
@@ -239,7 +264,7 @@ def _list(directory: Path) -> dict[UnitName, Path]:
 
 
 def _mark(found: os.stat_result) -> tuple[int, ...]:
-    return found.st_ino, found.st_mtime_ns, found.st_size, found.st_mode
+    return found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size, found.st_mode
 
 
 def _text(path: Path) -> str | None:
