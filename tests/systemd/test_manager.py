@@ -310,6 +310,26 @@ async def test_the_group_of_a_unit_that_stopped_is_not_forgotten(manager, system
     assert (await manager.fresh_state("db.service")).control_group == "/system.slice/db.service"
 
 
+async def test_the_job_of_a_unit_that_was_loaded_for_it_is_reported(manager, systemd, recorder, eventually):
+    """PID 1 says UnitNew of such a unit, not PropertiesChanged."""
+    unit = systemd.add("db.service")
+    manager.watch("db.service")
+    await recorder.saw("unit", "db.service", "inactive", "dead")
+    unit.job, unit.job_type = 7, "start"
+    systemd.signal(PATH, MANAGER, "JobNew", "uos", [7, systemd.job_path(7), "db.service"])
+    await eventually(lambda: manager.last_state("db.service").job_type == "start")
+
+
+async def test_units_that_change_together_are_read_together(manager, systemd, recorder):
+    states = {"a.target": ("active", "active"), "b.target": ("inactive", "dead")}
+    for name, (active, sub) in states.items():
+        systemd.add(name, active=active, sub=sub)
+        manager.watch(name)
+    for name, state in states.items():
+        await recorder.saw("unit", name, *state)
+    assert systemd.count("ListUnitsByNames") == 1
+
+
 async def test_an_unwatched_unit_is_not_reported(manager, systemd, recorder):
     systemd.add("db.service")
     systemd.add("last.service")

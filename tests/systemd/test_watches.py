@@ -221,3 +221,14 @@ async def test_the_outcome_of_a_start_outlives_what_the_manager_remembers(
     await host.answer("dead")
     state = watches.last("db.service")
     assert (state.condition_result, state.has_worked) == (has_run, has_worked)
+
+
+async def test_a_start_is_read_when_it_is_over_or_has_lasted(watches, host):
+    watches.add("a.service")
+    await host.answer("dead")
+    watches.job_new("a.service")
+    watches.changed(unit_path("a.service"), is_up=True, has_job=True)
+    assert watches._queue.empty()
+    await host.answer("start")
+    watches.changed(unit_path("a.service"), is_up=True)
+    assert not watches._queue.empty()

@@ -11,13 +11,15 @@ Signals count only when they come from the owner of the name: any local user can
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
 from synod.systemd.jobs import JobResult, Jobs
+from synod.systemd.observer import Observer
+from synod.systemd.rows import Rows
 from synod.systemd.shim import plain
 from synod.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
 from synod.systemd.unitstate import unit_path as path_of
@@ -57,34 +59,6 @@ _MATCHES: Final = (
 _logger = logging.getLogger(__name__)
 
 
-class Observer(Protocol):
-    """Who is told. Nothing here may wait; an exception from on_unit_changed() ends run()."""
-
-    def on_connected(self) -> None:
-        """Take note: signals flow from now on, and every watched unit will be reported anew."""
-
-    def on_disconnected(self) -> None:
-        """Take note: PID 1 is out of sight, jobs that were waited for end as unknown."""
-
-    def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
-        """Take the state of a watched unit, the first one and every different one."""
-
-    def on_job_removed(self, job: JobResult) -> None:
-        """Take the end of any job on this host."""
-
-    def on_reloading(self, is_reloading: bool) -> None:
-        """Note that daemon-reload began (True) or ended (False)."""
-
-    def on_boot_over(self) -> None:
-        """Note that the boot transaction is done, once."""
-
-    def on_stopping(self) -> None:
-        """Note that this host shuts down."""
-
-    def on_staying(self) -> None:
-        """Note that it does not: somebody has cancelled the shutdown."""
-
-
 class Manager:
     """The client. run() must be running for anything else to work."""
 
@@ -92,6 +66,7 @@ class Manager:
         self._bus = bus
         self._observer = observer
         self._jobs = Jobs()
+        self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._owner = ""
         self._recheck = asyncio.Event()
@@ -267,9 +242,9 @@ class Manager:
         group = last.control_group if last is not None else ""
         # Else the first read follows an alias; and what was masked may not be any more.
         is_known = unit.startswith(_TEMPLATES) if last is None else last.load_state == "loaded"
-        if is_known and not self._watches.was_up(unit) and not await self._is_loaded(unit):
+        if is_known and not self._watches.is_loaded(unit) and not await self._is_loaded(unit):
             return brief_state(last.unit if last is not None else unit, control_group=group)
-        row = listed_unit((await self._call("ListUnitsByNames", "as", [unit])).body[0][0])
+        row = await self._rows.read(unit)
         if row.active_state == "inactive" and (last is not None or row.job_id == 0):
             return row.state(group)
         if row.is_running:
@@ -376,7 +351,8 @@ class Manager:
             # It is "activating" then, and nothing runs: the second one may be about to skip it.
             is_restarting = sub.startswith("auto-restart") or sub == "condition"
             is_up = state in ("active", "activating")
-            self._watches.changed(signal.path, is_up=is_up, is_restarting=is_restarting)
+            has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
+            self._watches.changed(signal.path, is_up=is_up, is_restarting=is_restarting, has_job=has_job)
         elif signal.interface == MANAGER:
             self._manager_signal(signal.member, signal.body)
 
@@ -403,6 +379,8 @@ class Manager:
             self._observer.on_reloading(bool(body[0]))
         elif member == "StartupFinished" or (member == "JobNew" and body[2] == SHUTDOWN_TARGET):
             self._recheck.set()
+        elif member == "JobNew":
+            self._watches.job_new(UnitName(body[2]))
 
     async def _keep_checked(self) -> None:
         while True:

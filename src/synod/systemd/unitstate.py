@@ -7,6 +7,7 @@ It translates D-Bus properties and object paths and decides nothing. Source: org
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Final
 
 from synod.base.ids import UnitName
@@ -103,6 +104,7 @@ def brief_state(
     return unit_state(known, job_type=job_type)
 
 
+@lru_cache(maxsize=4096)  # every signal of a job asks
 def unit_path(unit: str) -> str:
     """Return the object path of a unit: all but letters and digits become ``_`` and two hex digits."""
     escaped = "".join(

@@ -21,6 +21,8 @@ from synod.systemd.unitstate import UnitState, unit_path
 
 READERS: Final = 8
 """Reads under way at a time. PID 1 serves one after the other; more would only delay jobs."""
+START_SEC: Final = 0.02
+"""How long news of a start under way may wait. Most are over sooner, and PID 1 answers before it goes on."""
 
 _logger = logging.getLogger(__name__)
 
@@ -30,6 +32,7 @@ class _Watch:
     unit: UnitName
     is_queued: bool = False
     was_up: bool = False
+    has_job: bool = False
     has_begun: bool = False
     """Whether a signal has shown it up since its last job ended."""
     has_run: bool = True
@@ -42,6 +45,13 @@ class _Watch:
     """Whether ``last`` is what the observer was told last."""
     askers: list[asyncio.Future[None]] = field(default_factory=list)
     """Who waits for a read that has not begun."""
+    later: asyncio.TimerHandle | None = None
+    """A read that was put off."""
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether it has got a job since it was seen to be inactive."""
+        return self.has_job and self.last is not None and self.last.active_state == "inactive"
 
 
 class Watches:
@@ -93,31 +103,49 @@ class Watches:
         watch = self._watches.get(unit)
         return watch.last if watch else None
 
-    def changed(self, path: str, *, is_up: bool = False, is_restarting: bool = False) -> None:
+    def changed(self, path: str, *, is_up: bool = False, is_restarting: bool = False,
+                has_job: bool = False) -> None:  # fmt: skip
         """Note that the object at this path changed, whether the signal shows it up, or only about to be."""
         for unit in self._units_by_path.get(path, ()):
+            self._watches[unit].has_job = has_job
             self._watches[unit].was_up = is_up
             self._watches[unit].has_begun = (self._watches[unit].has_begun or is_up) and not is_restarting
-            self._enqueue(self._watches[unit])
+            self._stir(self._watches[unit])
 
-    def was_up(self, unit: UnitName) -> bool:
-        """Whether the last signal showed a unit up: PID 1 has loaded it then."""
-        return unit in self._watches and self._watches[unit].was_up
+    def is_loaded(self, unit: UnitName) -> bool:
+        """Whether the last signals showed a unit up, or about to start: PID 1 does not forget it then."""
+        watch = self._watches.get(unit)
+        return watch is not None and (watch.was_up or watch.is_starting)
+
+    def job_new(self, unit: UnitName) -> None:
+        """Note a job: of a unit that PID 1 has loaded for it no other signal tells before it runs."""
+        for name in self._units_by_path.get(unit_path(unit), ()):
+            self._watches[name].has_job = True
+            self._stir(self._watches[name])
 
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Note how a start ended: PID 1 forgets a unit that has done its work, and that it has."""
         for name in self._units_by_path.get(unit_path(unit), ()):
             watch = self._watches[name]
             watch.has_run, watch.has_worked = watch.has_begun, watch.has_begun and result == "done"
-            watch.has_begun = False
+            watch.has_begun = watch.has_job = False
 
     def resync(self) -> None:
         """Read and report everything again: signals were missed."""
         for watch in self._watches.values():
-            watch.is_told = False
+            watch.is_told = watch.has_job = False
             self._enqueue(watch)
 
+    def _stir(self, watch: _Watch) -> None:
+        if not watch.is_starting:
+            self._enqueue(watch)
+        elif watch.later is None:
+            watch.later = asyncio.get_running_loop().call_later(START_SEC, self._enqueue, watch)
+
     def _enqueue(self, watch: _Watch) -> None:
+        if watch.later is not None:
+            watch.later.cancel()
+            watch.later = None
         if not watch.is_queued:
             watch.is_queued = True
             if not watch.is_read:
