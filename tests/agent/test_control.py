@@ -30,6 +30,14 @@ class Desk:
             client.extend(Usec(5_000_000))
             client.answer(1, "no node may run it")
             client.answer(0, "said too late")
+        elif verb == "hush":
+            client.hush(0.01)
+            client.extend(Usec(7))
+            client.status("old")
+            client.status("new")
+            if unit == "quick.service":
+                client.answer(0, "up")
+            asyncio.get_running_loop().call_later(0.02, client.answer, 0, "up")
 
     async def method(self, client: Client, method: str, params: Mapping[str, Json]) -> None:
         client.status("one moment")
@@ -111,3 +119,8 @@ async def test_the_socket_is_roots_alone_and_replaces_an_old_one(desk: Desk, tmp
     assert again.asked
     assert not desk.asked
     await again.server.stop()
+
+
+@pytest.mark.parametrize(("unit", "told"), [("quick", ""), ("slow", "extend 7\nstatus new\n")])
+async def test_only_who_waits_for_long_is_told_why(desk: Desk, tmp_path: Path, unit: str, told: str) -> None:
+    assert await talk(tmp_path / "agent.sock", f"hush {unit}.service\n".encode()) == f"{told}exit 0 up\n"

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What local clients ask, to what answers it: the node, the daemon, or a view of the state."""
 
+import asyncio
 import time
 from base64 import b64encode
 from collections.abc import Mapping
@@ -26,6 +27,10 @@ from synod.model.unit import hold_of
 
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
+AWAITS_MAX: Final = 8
+"""Taken in one turn of the loop: hundreds come at once, and peers and the lease must be heard in between."""
+GATES_SEC: Final = 5.0
+"""How long an await lets gates go first of whose units PID 1 says nothing: longer than it may be busy."""
 
 
 class Agent(Protocol):
@@ -79,6 +84,9 @@ class Answers:
         self._agent = agent
         self._leaving: dict[int, None] = {}
         """Clients that are told that this node has left once that is all over."""
+        self._turn = asyncio.Semaphore(AWAITS_MAX)
+        self._gates: set[asyncio.Future[None]] = set()
+        """Gates whose questions wait for PID 1; each is done when the node has it."""
 
     # Answers out, for the node
 
@@ -127,15 +135,22 @@ class Answers:
             client.answer(0, "this node is not a member of a cluster")
         else:
             request = await self._waiter_request(verb, UnitName(unit))
+            if isinstance(request, requests.Place | requests.Want):
+                client.hush()
             member.feed(Asked(client=client.number, request=request))
 
     async def _waiter_request(self, verb: str, unit: UnitName) -> requests.Request:
         match verb:
             case "place":
-                await self._agent.know(unit)
-                return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
+                return await self._gate_request(unit)
             case "want":
                 await self._agent.know(unit)
+                if self._gates:
+                    # PID 1 answers when it has forked all awaits of a start. Ahead of their gate each would
+                    # wish for its provider alone, which might be placed where the unit may not follow.
+                    await asyncio.wait(self._gates, timeout=GATES_SEC)
+                await self._turn.acquire()
+                asyncio.get_running_loop().call_soon(self._turn.release)
                 return requests.Want(unit=unit)
             case "release":
                 seen = await self._agent.jobs.read_surely(unit)
@@ -150,6 +165,16 @@ class Answers:
                 return requests.LeaveForShutdown()
             case _:
                 return requests.Unmanage()
+
+    async def _gate_request(self, unit: UnitName) -> requests.Place:
+        asked = asyncio.get_running_loop().create_future()
+        self._gates.add(asked)
+        try:
+            await self._agent.know(unit)
+            return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
+        finally:
+            self._gates.remove(asked)
+            asked.set_result(None)
 
     # synodctl
 

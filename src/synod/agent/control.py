@@ -21,6 +21,10 @@ FIRST_LINE_SEC: Final = 10.0
 """How long a client may take to say what it wants."""
 CLIENTS_MAX: Final = 4096
 """Open connections: every gate and hold of a node with a thousand units, with room to spare."""
+HUSH_SEC: Final = 1.0
+"""How long a gate or an await is told nothing but its answer. It passes every word on to PID 1, which tells
+all its listeners, and most starts are over sooner.
+"""
 
 Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
@@ -33,15 +37,36 @@ class Client:
         self.is_waiter = True
         self.is_answered = False
         self._writer = writer
+        self._kept: dict[str, str] | None = None
+        """During a hush: the last line of each kind."""
+
+    def hush(self, seconds: float = HUSH_SEC) -> None:
+        """Keep back for a while what a waiter is told before its answer."""
+        self._kept = {}
+        asyncio.get_running_loop().call_later(seconds, self._speak)
+
+    def _speak(self) -> None:
+        kept, self._kept = self._kept or {}, None
+        for line in kept.values():
+            self._write(line)
+
+    def _tell(self, kind: str, text: str) -> None:
+        if self._kept is None:
+            self._write(f"{kind} {text}\n")
+        else:
+            self._kept[kind] = f"{kind} {text}\n"
 
     def status(self, text: str) -> None:
         """Say what is being waited for."""
-        self._write(f"status {_line(text)}\n" if self.is_waiter else json.dumps({"status": text}) + "\n")
+        if self.is_waiter:
+            self._tell("status", _line(text))
+        else:
+            self._write(json.dumps({"status": text}) + "\n")
 
     def extend(self, span: Usec) -> None:
         """Give the waiter's unit more time."""
         if self.is_waiter:
-            self._write(f"extend {span}\n")
+            self._tell("extend", str(span))
 
     def answer(self, status: int, text: str = "", data: Json = None) -> None:
         """Say the last word; whatever is said after it is dropped."""
