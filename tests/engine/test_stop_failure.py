@@ -298,3 +298,14 @@ def test_what_ran_on_is_stopped_again_only_after_what_depends_on_it() -> None:
     world["c"].services.crash(u("web"))
     becomes(world, lambda: where(world, "web") == "", "web is down", 40 * SEC)
     assert not world["a"].services.show(u("app")).is_populated
+
+
+def test_what_ran_on_is_stopped_again_for_a_provider_that_goes_down_with_it() -> None:
+    """Seed 11147: its own barrier was taken for a stop that is under way, and nobody made one."""
+    web = on("web", "a", requires="db", after="db", propagates_stop_to="db")
+    world = cluster(on("db", "a"), web, on("proxy", "b", requires="web", after="web"))
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    behave(world, "web", stuck=1)
+    assert systemctl(world, "a", "stop", "db").status == 0
+    assert (where(world, "db"), where(world, "web")) == ("", "")

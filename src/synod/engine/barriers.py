@@ -373,7 +373,8 @@ class Barriers:
         for name in units:
             seen = self._desk.seen(name)
             is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
-            if self._is_leading(name, served.unit) or seen.is_unclear:
+            has_job = self._is_leading(name, served.unit) and self._own[name].client != NOBODY
+            if has_job or seen.is_unclear:
                 continue
             is_due = name in falling and not is_stopping and name not in self._desk.defiant
             if is_due and self._may_stop(name):
