@@ -30,6 +30,7 @@ from synod.sim.commands import describe
 from synod.sim.linearizability import UndecidedError
 from synod.sim.log import storms as log
 from synod.sim.schedules import endure
+from synod.sim.shrinking import TRIES_MAX
 from synod.sim.storms import make_storm, play
 
 CHUNK: Final = 20
@@ -57,12 +58,13 @@ class Played:
     """A digest of all that happened."""
 
 
-def play_chunk(seeds: range) -> Played:
-    """Play some seeds, in order, to the first that fails."""
+def play_chunk(seeds: range, tries: int = TRIES_MAX) -> Played:
+    """Play some seeds, in order, to the first that fails; that one is cut down in some ``tries``."""
     steps, undecided, trace = 0, list[str](), hashlib.sha256()
     for place, seed in enumerate(seeds):
         try:
-            for world in endure(make_storm, play, seed), endure(log.make_storm, log.play, seed):
+            machines = endure(make_storm, play, seed, tries)
+            for world in machines, endure(log.make_storm, log.play, seed, tries):
                 steps += world.steps
                 trace.update(world.trace.encode())
         except AssertionError as error:
@@ -147,7 +149,9 @@ def judge(played: Played) -> Played:
     """Play a seed that failed in the compiled copy again, here: Python's word counts."""
     if played.failed is None:
         return played
-    again = play_chunk(range(played.failed, played.failed + 1))
+    again = play_chunk(range(played.failed, played.failed + 1), tries=0)
+    if again.why.partition(":")[0] == played.why.partition(":")[0]:
+        return played  # the same law, and the copy has found the deeds to blame already
     only = f"{played.why}\nIt fails only when compiled, which is a matter of tools/compiled.py."
     return replace(played, why=again.why or only)
 
