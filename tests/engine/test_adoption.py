@@ -575,3 +575,17 @@ def test_a_copy_that_ran_on_without_a_fuse_is_granted_when_it_is_heard_of() -> N
     world.network.heal_all()
     becomes(world, lambda: row(world, "db").grant_on(C) is not None, "it is granted in place")
     assert where(world, "db") == "c"
+
+
+@pytest.mark.parametrize("instances", [2, None])
+def test_a_lost_holder_keeps_its_limit_until_it_is_proved_to_be_off(instances: int | None) -> None:
+    """Seed 15247: with its voice went the limit, and copies were started beside the one that it had."""
+    one = spec("db", prefer="c:10")
+    world = cluster(one)
+    world.run(3 * SEC)
+    behave(world, "db", stop_usec=8 * SEC)
+    assert systemctl(world, "a", "start", "db").status == 0
+    annotate(world, replace(one, instances=instances), "ab")
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    becomes(world, lambda: row(world, "db").spec != one, "the new annotation counts")
+    assert not world["c"].services.show(u("db")).is_populated or not world["c"].is_on
