@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Providers that are never active: commands that are over when they are done, and what a condition skips."""
 
+from dataclasses import replace
+
 import pytest
 from scenario import (
     MSEC,
@@ -19,6 +21,7 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.engine.requests import MoveTo, SayAttribute, StartUnits
+from synod.model.wishes import CIRCLES_MAX
 from synod.sim.world import World
 
 
@@ -163,3 +166,16 @@ def test_a_unit_is_up_for_others_once_what_it_comes_after_is_given_up_again() ->
     world.run(300 * MSEC)
     node_of(world, "a").desk.touch([u("app")])  # as any news of web does
     becomes(world, lambda: node_of(world, "b").readiness.is_up(u("app")), "others know that app is up")
+
+
+def test_a_circle_through_the_end_of_a_command_comes_to_an_end() -> None:
+    """Seed 21391: the command's end stopped web and app, whose end asked for web, and so for the command."""
+    web = on("web", "b", requires="tables", after="tables", stop_propagated_from="tables")
+    app = on("app", "b", requires="web", after="web", on_success="web")
+    world = cluster(spec("tables", nodes="a b", instances=2), web, app)
+    world.run(3 * SEC)
+    behave(world, "tables", is_brief=True, start_usec=100 * MSEC)
+    world["a"].behaviours[u("tables")] = replace(world["b"].behaviours[u("tables")], start_usec=SEC)
+    synodctl(world, "c", StartUnits(unit=u("app"), is_waiting=False))
+    world.run(20 * SEC)
+    assert runs(world) == CIRCLES_MAX

@@ -234,12 +234,20 @@ class Wishes:
     def _summon(self, row: Row, names: tuple[UnitName, ...]) -> None:
         """Start what a unit's end asks for, unless the two have been at it for too long."""
         before, path = self._causes, (*row.causes, row.unit)
+        if names and (command := self._felled_by(row)) is not None:
+            # It comes back without a word of its own: the circle, if it is one, leads through that command.
+            path = (*command.causes, *names, row.unit)
         for name in names:
             known = self._rows.get(name)
             if path.count(name) < CIRCLES_MAX and known is not None and known.spec is not None:
                 self._causes = path
                 self.start(name)
         self._causes = before
+
+    def _felled_by(self, row: Row) -> Row | None:
+        """Return a unit that has done its work, and whose end took this one down, or what it needs."""
+        holders = [holder(self._rows, name) for name in pulled_in(self._rows, row.unit)]
+        return next((self._rows[name] for name in holders if name and self._rows[name].is_done), None)
 
     def _loosen(self, row: Row) -> None:
         """Look later at a unit that is not wanted any more, at its providers, and at who may run now."""
