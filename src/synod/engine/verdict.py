@@ -47,7 +47,7 @@ class Verdict:
 
 
 class Judge:
-    """Reads the state, the readiness and the barriers; changes nothing."""
+    """Reads the state, the readiness and the barriers; changes none of them."""
 
     def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers) -> None:
         self._desk = desk
