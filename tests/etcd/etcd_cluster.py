@@ -60,6 +60,11 @@ class Service:
         """Return all that was delivered, in order."""
         return self.world.log.committed
 
+    @property
+    def term(self) -> int:
+        """Return the term of the newest leader that any node knows."""
+        return max(one.agent.node.ledger.term for one in self.world.machines.values() if one.agent)
+
     def make_node(self, **options: object) -> Node:
         """Make a node as the simulator does, with a log in etcd."""
         log = Watched(

@@ -71,6 +71,19 @@ def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[Wor
     assert leader(world) != victim
 
 
+@pytest.mark.parametrize("election", range(1100, 2001, 150))
+def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
+    served: tuple[World, Service], election: int
+) -> None:
+    """What was asked meanwhile is given up seconds later, when the office is long filled again."""
+    world, service = served
+    service.cut = dict.fromkeys(world.machines, world.clock.now + election * USEC_PER_MSEC)
+    world.run(4 * USEC_PER_SEC)
+    term = service.term
+    world.run(10 * USEC_PER_SEC)
+    assert service.term == term
+
+
 def test_an_agent_that_starts_without_etcd_knows_who_depends_on_its_units() -> None:
     service = Service("without")
     service.runs_on_nodes = False

@@ -171,7 +171,8 @@ class Office:
         return state.ask(TXN, question, self._try_again)
 
     def _try_again(self, answer: Answer | Refusal) -> None:
-        if isinstance(answer, Refusal) and self._act_at is not None:
+        """Act again soon, unless somebody leads by now: to act would mean to put that one out."""
+        if isinstance(answer, Refusal) and self.leader is None:
             self._act_at = Usec(self._state.now + RETRY_USEC)
 
     def _leave(self, then: Then, *last_words: Json) -> None:
