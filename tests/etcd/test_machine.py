@@ -63,6 +63,7 @@ class Alone:
         self.disk = Stored(durable)
         self.now = Usec(self.etcd.now + USEC_PER_SEC)
         self.asked: list[str] = []
+        self.transactions: list[Ask] = []
         self.told: list[Effect] = []
         self.watch: tuple[int, Any] = (0, {})
         self.seen = 0
@@ -79,6 +80,7 @@ class Alone:
                             request: Any = body["create_request"]
                             self.watch, self.seen = (call, request), int(request["start_revision"]) - 1
                             continue
+                        self.transactions += [effect] if path == TXN else []
                         status, said = self.etcd.ask(path, dict(body))
                         events.append(Answered(call=call, status=status, body=said))
                     case Persist(snapshot=snapshot):
@@ -160,6 +162,16 @@ def test_a_log_that_is_not_there_was_not_founded_here(alone: Alone) -> None:
     alone.propose(1)
     later = Alone(alone.etcd, is_new=False)
     assert [type(effect) for effect in later.step(Tick())] == [QuorumRegained, Committed, RoleChanged]
+
+
+def test_a_snapshot_outlasts_late_copies_of_what_wrote_it(alone: Alone) -> None:
+    alone.propose(1)
+    alone.transactions.clear()
+    alone.step(Compact(index=Index(1), state=b"state"))
+    for ask in reversed(alone.transactions):
+        alone.etcd.ask(TXN, dict(ask.body))
+    told = Alone(alone.etcd, is_new=False).run(USEC_PER_SEC)
+    assert [effect.state for effect in told if isinstance(effect, Install)] == [b"state"]
 
 
 def test_etcd_forgets_its_history_after_a_while(alone: Alone) -> None:

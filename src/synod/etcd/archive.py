@@ -78,9 +78,12 @@ class Archive:
             return
         # What another leader may have begun to write under the same names is in the way.
         prefix = self._state.keys.parts(anchor.revision)
-        self._step((delete(prefix, end_of(prefix)),), lambda _: self._write(anchor, parts, 0, before))
+        names = (prefix, end_of(prefix))
+        # Of a question that was sent twice one copy may come late, when the pieces are this node's own.
+        is_as_read = is_older(*names, answer.revision)
+        self._step((delete(*names),), lambda _: self._write(anchor, parts, 0, before), is_as_read)
 
-    def _step(self, what: tuple[Json, ...], then: Callable[[Answer], None]) -> None:
+    def _step(self, what: tuple[Json, ...], then: Callable[[Answer], None], *when: Json) -> None:
         """Do something that only the leader may do, and go on if it was done."""
 
         def answered(answer: Answer | Refusal) -> None:
@@ -90,7 +93,7 @@ class Archive:
                 self._is_writing = False  # the host offers its state again
 
         leads = is_created_at(self._state.keys.leader, self._office.created)
-        self._state.ask(TXN, txn(*what, when=(leads,)), answered)
+        self._state.ask(TXN, txn(*what, when=(leads, *when)), answered)
 
     def _write(self, anchor: Anchor, parts: list[bytes], number: int, before: Anchor | None) -> None:
         """Write the pieces one after the other, then let the anchor name them."""
