@@ -166,6 +166,29 @@ async def test_who_does_not_answer_one_question_is_waited_for_by_none() -> None:
         await asker.gateway.stop()
 
 
+@pytest.mark.parametrize(("term", "outcome"), [("7", Outcome.UNKNOWN), ("8", Outcome.DONE)])
+async def test_what_went_to_a_lost_leader_is_asked_of_the_next(term: str, outcome: Outcome) -> None:
+    terms, swallowed = iter(["7", None, term, term]), asyncio.Event()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"{}")
+        if (now := next(terms)) is None:
+            swallowed.set()
+            await reader.read()
+        else:
+            writer.write(http({"header": {"raft_term": now}}))
+
+    async with server(serve) as endpoint:
+        asker = Asker(endpoint)
+        await asker.ask()
+        asker.gateway.ask(Ask(call=0, path="kv/txn", body={}, patience=Usec(3000 * USEC_PER_MSEC)))
+        await asyncio.wait_for(swallowed.wait(), WAIT_SEC)
+        await asker.ask()
+        answer = await asyncio.wait_for(asker.answers.get(), WAIT_SEC)
+        assert (answer.call, answer.status) == (0, outcome)
+        await asker.gateway.stop()
+
+
 async def test_a_machine_that_does_not_answer_at_all_costs_no_second() -> None:
     with contextlib.ExitStack() as stack:
         dead, *callers = (stack.enter_context(socket.socket()) for _ in range(4))

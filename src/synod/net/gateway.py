@@ -7,13 +7,15 @@ news of a watch either: a machine without power closes no connection. Nor does i
 tried beside a member that takes its time. A question that was sent and not
 answered has an unknown outcome, also if the next member would answer: only the asker knows whether to repeat
 it. What goes over a connection that was used before may find it closed; it is sent once more, for every
-question to etcd of ours may be repeated.
+question to etcd of ours may be repeated. So is all that is open when an answer shows that etcd has a new
+leader: a member says nothing of the writes that it has passed on to the lost one.
 """
 
 import asyncio
 import contextlib
 import json
 import logging
+import re
 import socket
 import ssl
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -48,6 +50,7 @@ IDLE_MAX: Final = 4
 _DEFINITE: Final = frozenset((3, 5, 6, 7, 8, 9, 11, 12, 16))
 """Status codes of gRPC with which etcd has done nothing: the question is at fault, or etcd is full."""
 
+_TERM: Final = re.compile("[0-9]{1,20}")
 _ResultT = TypeVar("_ResultT")
 _logger = logging.getLogger(__name__)
 
@@ -75,6 +78,9 @@ class Gateway:
         self._answered = answered
         self._idle: list[HttpConnection] = []
         self._open: dict[HttpConnection, Endpoint] = {}
+        self._asking: set[HttpConnection] = set()
+        self._term = 0
+        """Of etcd's own leader, by the newest answer."""
         self._tasks: set[asyncio.Task[Any]] = set()
         self._watching: asyncio.Task[None] | None = None
         self._problems: dict[Endpoint, str] = {}
@@ -121,12 +127,7 @@ class Gateway:
                     is_fresh = not self._idle
                     connection = self._idle.pop() if self._idle else await self._connect_surely()
                     endpoint, is_sent = self._open.get(connection, endpoint), True
-                    try:
-                        response = await connection.ask(f"/v3/{effect.path}", question)
-                    except ConnectionError:
-                        if is_fresh:
-                            raise
-                        self._close(connection)
+                    response = await self._send(connection, effect.path, question, is_fresh=is_fresh)
         except _NobodyError:
             return self._say(effect, Outcome.REFUSED, {"message": self._trouble})
         except (OSError, TimeoutError) as error:
@@ -139,7 +140,33 @@ class Gateway:
         if status is Outcome.UNKNOWN:  # perhaps it is this member that is cut off from the others
             self._avoid(endpoint, str(body["message"]), is_silent=False)
         self._keep(connection)
+        self._note_term(body)
         return self._say(effect, status, body)
+
+    async def _send(
+        self, connection: HttpConnection, path: str, question: bytes, *, is_fresh: bool
+    ) -> Response | None:
+        """Return the answer, or None when the question is to be sent once more."""
+        self._asking.add(connection)
+        try:
+            return await connection.ask(f"/v3/{path}", question)
+        except ConnectionError:
+            if is_fresh and connection in self._asking:
+                raise
+            self._close(connection)
+            return None
+        finally:
+            self._asking.discard(connection)
+
+    def _note_term(self, body: Mapping[str, object]) -> None:
+        """Call back the open questions if etcd has elected since its last answer."""
+        header = body.get("header")
+        said = str(header.get("raft_term")) if isinstance(header, dict) else ""
+        if not _TERM.fullmatch(said):
+            return
+        before, self._term = self._term, int(said)
+        while self._asking and 0 < before < self._term:
+            self._close(self._asking.pop())
 
     def _keep(self, connection: HttpConnection | None) -> None:
         """Keep a connection for the next question, if it goes to the member that is asked now."""
