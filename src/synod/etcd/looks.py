@@ -55,9 +55,9 @@ class Looks:
         if self._silent_since is None or not self.is_quorate:
             return None
         timing = self._state.timing
-        return Usec(
-            self._silent_since + (timing.election_min if self._office.is_leading else timing.election_max)
-        )
+        if self._office.is_leading:  # its election was an answer too
+            return Usec(max(self._silent_since, self._office.taken_at) + timing.election_min)
+        return Usec(self._silent_since + timing.election_max)
 
     def tick(self) -> None:
         """Do what is due."""

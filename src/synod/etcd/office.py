@@ -55,6 +55,8 @@ class Office:
         self.is_reluctant = False
         self.confirmed_at = Usec(0)
         """No leader before the present one was confirmed after this time."""
+        self.taken_at = Usec(0)
+        """When the present one was seen to take office."""
 
         self._heard_at = Usec(0)  # when a leader's key was last seen to be written,
         self._modified = 0  # and at which revision that was
@@ -114,7 +116,7 @@ class Office:
             return state.fail(f"'{key.key}' in etcd is not understood: {error}")
         grace = MARK_USEC * (100 + DRIFT_PERCENT) // 100
         self.confirmed_at = min(state.now, Usec(self._heard_at + grace))
-        self._holder, self.created = holder, key.created
+        self._holder, self.created, self.taken_at = holder, key.created, state.now
         self.is_leading = holder == self._me
         is_stale = holder.node == state.name and not self.is_leading
         self._act_at = state.now if is_stale else None
