@@ -63,6 +63,11 @@ def test_a_short_lease_waits_for_the_election() -> None:
     assert bound.worst_of_leader == 2 * TIMING.election_max + COMMIT_USEC
 
 
+def test_leases_may_count_from_the_end_of_an_election_of_etcds_whoever_led_the_nodes() -> None:
+    (bound,) = bounds(state_of(UnitSpec(unit=ONE)), TIMING, LEASE, (), Usec(2 * SEC))
+    assert bound.worst == bound.worst_of_leader == 8_700_000
+
+
 def test_what_can_run_nowhere_else_has_no_bound() -> None:
     state = state_of(UnitSpec(unit=ONE, nodes=(A, B), avoid_nodes=(B,)))
     assert bound_of(state, A, B, C) == Bound(

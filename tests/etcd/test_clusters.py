@@ -6,6 +6,8 @@ from etcd_cluster import Service, make_etcd_storm
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.views import list_bounds
+from synod.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.storms import play
 from synod.sim.world import World
@@ -71,17 +73,42 @@ def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[Wor
     assert leader(world) != victim
 
 
-@pytest.mark.parametrize("election", range(1100, 2001, 150))
+@pytest.mark.parametrize("election", range(1000, 2001, 50))
 def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
     served: tuple[World, Service], election: int
 ) -> None:
-    """What was asked meanwhile is given up seconds later, when the office is long filled again."""
+    """What was asked meanwhile stays without an answer, also when the office is filled again."""
     world, service = served
+    terms = {service.term}
     service.cut = dict.fromkeys(world.machines, world.clock.now + election * USEC_PER_MSEC)
-    world.run(4 * USEC_PER_SEC)
-    term = service.term
-    world.run(10 * USEC_PER_SEC)
-    assert service.term == term
+    for _ in range(10_000):
+        world.run(USEC_PER_MSEC)
+        terms.add(service.term)
+    assert len(terms) <= 2
+
+
+def test_the_bound_holds_when_a_last_word_appears_after_etcds_election() -> None:
+    service = Service("last word")
+    service.runs_on_nodes = False
+    world = World("last word", "abc", [UnitSpec(unit=WEB)], make_node=service.make_node)
+    service.serve(world)
+    world.form()
+    world.wait(world.systemctl("a", "start", WEB))
+    (home,) = world.active(WEB)
+    while leader(world) != home:
+        world[leader(world)].kill_agent()
+        world.run(USEC_PER_SEC)
+    (bound,) = list_bounds(world[home].agent.node)
+    others = [name for name in world.machines if name != home]
+    service.cut = dict.fromkeys(others, world.clock.now + VACANCY_USEC)
+    world.run(100 * USEC_PER_MSEC)  # their watches end
+    revision = service.etcd.revision
+    world.run_until(lambda: service.etcd.revision > revision, "a word of the leader")
+    since = world.clock.now
+    service.cut = dict.fromkeys(others, since + VACANCY_USEC)
+    world[home].power_cut()
+    world.run_until(lambda: bool(world.active(WEB)), "web elsewhere")
+    assert 0 <= bound["lease_of_leader_usec"] - (world.clock.now - since) < VACANCY_USEC
 
 
 def test_an_agent_that_starts_without_etcd_knows_who_depends_on_its_units() -> None:

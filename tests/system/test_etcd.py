@@ -104,7 +104,7 @@ def test_a_log_in_etcd_from_the_first_join_to_a_power_loss(trio: Cluster) -> Non
     trio.lab.kill(victim)
     trio.wait(lambda: copies(trio.lab, "db")[-1].node != victim, "db runs elsewhere", timeout=20)
     took = copies(trio.lab, "db")[-1].since - since
-    assert took <= rows["db.service"]["lease_of_leader_usec"] / 1e6 + STARTS_SEC
+    assert took <= rows["db.service"]["lease_of_leader_usec"] / 1e6 + STARTS_SEC, trio.autopsy()
     told = trio.ok("node3", "synodctl", "why", "db.service", f"--at={since:.0f}")
     assert f"db.service is placed on {victim} (since " in told
     trio.lab.boot(victim)

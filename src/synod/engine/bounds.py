@@ -6,7 +6,8 @@ top. A slow stop costs nothing: a node that is cut off instead of dead is reset 
 TimeoutStopSec= says. The leader's own loss costs an election; the leases run on meanwhile. Where the others
 are no majority without the node, nobody takes anything over; of two voters with fence devices the one that
 is left may have held back before it used its own. An etcd that keeps the log is taken to have its default
-timeouts, and a majority of its members: nothing here knows where they run.
+timeouts, and a majority of its members: nothing here knows where they run. So any node may take etcd's
+leader with it. What was being written then appears after etcd's election, and leases count from there.
 """
 
 from dataclasses import dataclass
@@ -57,12 +58,12 @@ def bounds(
     vacancy: Usec = NONE,
 ) -> list[Bound]:
     """Reckon for every exclusive unit, by name; ``vacancy`` as in LogCore."""
-    office = Usec(_office(state, timing, voters) + vacancy)
+    office = _office(state, timing, voters)
     ties = {name: HOLD_BACK_USEC if len(voters) == PAIR and name in voters else NONE for name in state.nodes}
-    proofs = {name: Usec(_proof(state, name, lease) + ties[name] + COMMIT_USEC) for name in state.nodes}
+    rest = vacancy + COMMIT_USEC
+    proofs = {name: Usec(_proof(state, name, lease) + ties[name] + rest) for name in state.nodes}
     proofs_of_leader = {
-        name: Usec(_proof(state, name, lease, office=office) + ties[name] + COMMIT_USEC)
-        for name in state.nodes
+        name: Usec(_proof(state, name, lease, office=office) + ties[name] + rest) for name in state.nodes
     }
     found = []
     for unit, row in sorted(state.rows.items()):
