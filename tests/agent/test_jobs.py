@@ -6,11 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from synod.agent import preparer
+from synod.agent import jobs
 from synod.agent.jobs import JobRunner, local_unit
 from synod.base.ids import UnitName
 from synod.engine.effects import RunJob
-from synod.model.spec import UnitSpec
 from synod.systemd.bus import NotConnectedError
 from synod.systemd.jobs import JobResult
 from synod.systemd.unitstate import UnitState, unit_state
@@ -65,11 +64,6 @@ class Loader:
             raise NotConnectedError("away")
         self.said.append(f"load {unit}")
 
-    async def has_said(self, count: int) -> None:
-        async with asyncio.timeout(5):
-            while len(self.said) < count:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
-
     stop_unit = restart_unit = reload_unit = None
 
     async def start_unit(self, unit: UnitName, *, urgent: bool) -> JobResult:
@@ -87,30 +81,19 @@ class Loader:
 async def test_a_unit_that_waits_for_its_turn_is_loaded_until_its_start(
     monkeypatch: pytest.MonkeyPatch, *, is_started: bool
 ) -> None:
-    monkeypatch.setattr(preparer, "PREPARED_SEC", 60 if is_started else 0.01)
+    monkeypatch.setattr(jobs, "PREPARED_SEC", 60 if is_started else 0.01)
     loader = Loader()
     runner = JobRunner(loader, lambda _: None)  # type: ignore[arg-type]
-    runner.preparer.prepare(UnitName("web.service"))
-    await loader.has_said(1)
+    runner.prepare(UnitName("web.service"))
+    await asyncio.sleep(0)
     assert loader.said == ["load web.service"]
-    monkeypatch.setattr(preparer, "PREPARED_MAX", 1)
-    runner.preparer.prepare(UnitName("one-too-many.service"))
-    monkeypatch.setattr(preparer, "PREPARED_MAX", 2)
+    monkeypatch.setattr(jobs, "PREPARED_MAX", 1)
+    runner.prepare(UnitName("one-too-many.service"))
+    monkeypatch.setattr(jobs, "PREPARED_MAX", 2)
     loader.is_away = True
-    runner.preparer.prepare(UnitName("db.service"))  # then its start takes longer
+    runner.prepare(UnitName("db.service"))  # then its start takes longer
     if is_started:
         runner.run(RunJob(job=1, verb="start", unit=UnitName("web.service")))
     async with asyncio.timeout(5):
         await loader.is_over.wait()
     assert loader.said == ["load web.service", "forget web.service"]
-
-
-async def test_the_first_of_a_chain_are_loaded_first_and_what_has_started_not_at_all() -> None:
-    loader, names = Loader(), [UnitName(f"{letter}.service") for letter in "dcba"]
-    keeper = preparer.Preparer(loader)  # type: ignore[arg-type]
-    keeper.order(UnitSpec(unit=name, after=tuple(names[:place])) for place, name in enumerate(names))
-    for name in sorted(names):
-        keeper.prepare(name)
-    keeper.release(UnitName("b.service"))
-    await loader.has_said(3)
-    assert loader.said == ["load d.service", "load c.service", "load a.service"]

@@ -6,10 +6,10 @@ with the unit as it is now, never as failed.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Final
 
-from synod.agent.preparer import Preparer
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -28,6 +28,10 @@ RECHECK_SEC: Final = 0.05
 """Between looks at the cgroup of a unit that is down but whose processes are not: no signal tells."""
 PING_USEC: Final = Usec(USEC_PER_SEC)
 """How long PID 1 may take to answer before somebody is told: a daemon-reload of 2,000 units takes that."""
+PREPARED_SEC: Final = 60.0
+"""How long a unit that waits for others stays loaded."""
+PREPARED_MAX: Final = 100
+"""How many are kept so: PID 1 has 512 match rules at dbus-daemon, and needs one for each."""
 _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
 
 
@@ -60,7 +64,8 @@ class JobRunner:
         self._feed = feed
         self._tasks: set[asyncio.Task[None]] = set()
         self._lingering: dict[UnitName, None] = {}
-        self.preparer: Final = Preparer(manager)
+        self._prepared: dict[UnitName, asyncio.Event] = {}
+        """Units that are kept loaded, and what is set when they have been started."""
 
     def run(self, effect: RunJob) -> None:
         """Start a job; JobDone follows."""
@@ -69,6 +74,25 @@ class JobRunner:
     def look(self, effect: Look) -> None:
         """Read a unit, from now on; Looked follows, however long PID 1 cannot be asked."""
         self._spawn(self._look(effect))
+
+    def prepare(self, unit: UnitName) -> None:
+        """Keep a unit loaded until it was started, or has waited for longer than usual.
+
+        No longer: what PID 1 forgets with a unit that stops is how often it was started lately.
+        """
+        if len(self._prepared) < PREPARED_MAX:
+            self._prepared[unit] = asyncio.Event()
+            self._spawn(self._prepare(unit, self._prepared[unit]))
+
+    async def _prepare(self, unit: UnitName, started: asyncio.Event) -> None:
+        with contextlib.suppress(SynodError):  # then the start takes longer
+            await self._manager.ref_unit(unit)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PREPARED_SEC):
+                    await started.wait()
+            await self._manager.unref_unit(unit)
+        if self._prepared.get(unit) is started:
+            del self._prepared[unit]
 
     async def _look(self, effect: Look) -> None:
         self._feed(Looked(look=effect.look, unit=await self.read_surely(effect.unit)))
@@ -80,8 +104,9 @@ class JobRunner:
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
+        if effect.unit in self._prepared:
+            self._prepared.pop(effect.unit).set()
         unit = await self.read(effect.unit)
-        self.preparer.release(effect.unit)
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
 
     async def _outcome(self, effect: RunJob) -> tuple[str, str]:

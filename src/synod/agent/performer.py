@@ -79,7 +79,7 @@ class Performer:
             case effects.RunJob():
                 self._jobs.run(effect)
             case effects.Prepare(unit=unit):
-                self._jobs.preparer.prepare(unit)
+                self._jobs.prepare(unit)
             case effects.Look():
                 self._jobs.look(effect)
             case effects.Reply(client=client, status=status, text=text):

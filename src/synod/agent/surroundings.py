@@ -183,7 +183,6 @@ class Surroundings:
         if check.needs_reload or backstops.removed:
             await self.manager.daemon_reload()
         self._watch(specs)
-        self.jobs.preparer.order(specs)
         self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units()))
 
     async def _specs(self) -> list[UnitSpec]:
