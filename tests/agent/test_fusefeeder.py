@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from synod.agent.backstop import Backstop
 from synod.agent.fusefeeder import SILENT_FEEDS, FuseFeeder
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.clock import now
@@ -30,7 +31,8 @@ class Manager:
         self.fed: list[int] = []
         self.bus = asyncio.Event()
         self.bus.set()
-        self.feeder = FuseFeeder(self, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
+        backstop = Backstop(reset=lambda: None)  # not the machine of the tests
+        self.feeder = FuseFeeder(self, backstop, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
 
     async def main_pid(self, unit: str) -> int:
         await self.bus.wait()
@@ -61,9 +63,8 @@ class Manager:
 
 
 @pytest.fixture
-async def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Manager]:
+async def manager(tmp_path: Path) -> AsyncIterator[Manager]:
     manager = Manager(tmp_path)
-    monkeypatch.setattr(manager.feeder._backstop, "_reset", lambda: None)  # not the machine of the tests
     yield manager
     manager.put_out()
     manager.socket.close()

@@ -42,12 +42,16 @@ class FuseFeeder:
     """One feed for each renewal of the lease."""
 
     def __init__(
-        self, manager: Manager, path: Path = NOTIFY_SOCKET, systemctl: Sequence[str] = SYSTEMCTL
+        self,
+        manager: Manager,
+        backstop: Backstop,
+        path: Path = NOTIFY_SOCKET,
+        systemctl: Sequence[str] = SYSTEMCTL,
     ) -> None:
         self._manager = manager
         self._path = path
         self._systemctl = systemctl
-        self._backstop = Backstop()
+        self._backstop = backstop
         self._asked: asyncio.Task[None] | None = None
         """The last question on the bus."""
         self._feeds = 0

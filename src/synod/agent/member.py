@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from synod.agent.backstop import Backstop
 from synod.agent.enrolment import Doorkeeper
 from synod.agent.facts import facts_of_host
 from synod.agent.fencer import Fencer
@@ -102,7 +103,7 @@ class RunningMember:
             journal=journal,
             clients=self,
             doorman=surroundings.doorman,
-            fuse=FuseFeeder(surroundings.manager),
+            fuse=FuseFeeder(surroundings.manager, Backstop()),
             fencer=self._fencer,
             left=left,
             log_closed=migration.closed,
