@@ -53,7 +53,7 @@ def test_the_lease_and_the_leader_s_election() -> None:
     assert bound.unit == ONE
     assert bound.worst is not None
     assert bound.worst_of_leader is not None
-    assert bound.worst == LEASE.takeover + HEARING_USEC + COMMIT_USEC
+    assert bound.worst == LEASE.takeover + 2 * HEARING_USEC + COMMIT_USEC
     assert bound.worst_of_leader == bound.worst  # it is elected while the lease runs out
 
 
@@ -65,7 +65,7 @@ def test_a_short_lease_waits_for_the_election() -> None:
 
 def test_leases_may_count_from_the_end_of_an_election_of_etcds_whoever_led_the_nodes() -> None:
     (bound,) = bounds(state_of(UnitSpec(unit=ONE)), TIMING, LEASE, (), Usec(2 * SEC))
-    assert bound.worst == bound.worst_of_leader == 8_700_000
+    assert bound.worst == bound.worst_of_leader == 9_350_000
 
 
 def test_what_can_run_nowhere_else_has_no_bound() -> None:
@@ -97,7 +97,7 @@ def test_each_fence_device_may_have_to_be_waited_for() -> None:
     assert 2 * ANSWER_USEC < bound.worst < 2 * ANSWER_USEC + 2 * SEC
     # As long as it burns a fuse, that comes first.
     state.nodes[B].has_fuse = True
-    assert bound_of(state, A, B, C).worst == LEASE.takeover + HEARING_USEC + COMMIT_USEC
+    assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * HEARING_USEC + COMMIT_USEC
 
 
 def test_without_a_majority_nothing_is_taken_over() -> None:
@@ -118,6 +118,24 @@ def failover(world: World, victim: str, name: str) -> int:
         lambda: any(machine.services.runs(u(name)) for machine in others), "it runs elsewhere", 30 * SEC
     )
     return world.clock.now - begun
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_the_bound_holds_when_the_leader_gives_way_for_a_deaf_node(seed: int) -> None:
+    """As the others see it: the node speaks on, and its streams fall silent one by one."""
+    world = cluster(on("db", "b", "c"), seed=f"deaf {seed}")
+    systemctl(world, "b", "start", "db")
+    world.run(3 * SEC)
+    leader = world.leader()
+    assert leader is not None
+    assert leader.agent is not None
+    assert (leader.name, world.active(u("db"))) == (A, [B])
+    most, begun = bound_of(leader.agent.node.state, A, B, C).worst, world.clock.now
+    assert most is not None
+    for name, silent_after in ((A, HEARING_USEC - 150_000), (C, HEARING_USEC)):
+        world.clock.after(silent_after, lambda name=name: world.network.cut(B, name))
+    world.run_until(lambda: world.active(u("db")) == [C], "it runs elsewhere", 30 * SEC)
+    assert world.clock.now - begun <= most
 
 
 @pytest.mark.parametrize("is_leading", [False, True])

@@ -108,13 +108,15 @@ def _never(unit: UnitName, text: str) -> Bound:
 def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, office: Usec = NONE) -> Usec:
     """Say how long the proof takes at most that a node is gone: each of its devices may be waited for.
 
-    A node that is only deaf is answered until its own silence has ended its streams: the last answer to it
-    may be as late. ``office`` is the time of an election that has to come first.
+    A node that is only deaf speaks until the silence has ended its streams, and is missed as much later.
+    Until then the leader may give way to a voter that has not missed it yet, and that one counts its lease
+    anew. ``office`` is the time of an election that has to come first.
     """
     devices = sum(1 for row in state.nodes.values() if node in row.fences)
+    missed = 2 * HEARING_USEC
     if devices and not state.nodes[node].has_fuse:
-        return Usec(max(office, HEARING_USEC) + SILENT_USEC + devices * ANSWER_USEC)
-    return max(office, Usec(HEARING_USEC + lease.takeover))
+        return Usec(max(office, missed) + SILENT_USEC + devices * ANSWER_USEC)
+    return max(office, Usec(missed + lease.takeover))
 
 
 def _office(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...]) -> Usec:
