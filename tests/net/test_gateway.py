@@ -95,6 +95,23 @@ async def test_a_question_that_finds_its_old_connection_closed_is_asked_again() 
         await asker.gateway.stop()
 
 
+@pytest.mark.parametrize("is_gone", [False, True])
+async def test_a_refusal_of_the_second_copy_says_nothing_of_the_first(*, is_gone: bool) -> None:
+    answers = iter([http({}), b"", http({"error": "full", "message": "full", "code": 8}, 429)])
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while await reader.readuntil(b"{}") and (answer := next(answers)):
+            writer.write(answer)
+
+    async with contextlib.AsyncExitStack() as listening:
+        asker = Asker(await listening.enter_async_context(server(serve)))
+        await asker.ask()
+        if is_gone:
+            await listening.aclose()
+        assert (await asker.ask()).status is Outcome.UNKNOWN
+        await asker.gateway.stop()
+
+
 async def test_where_nobody_listens_nothing_was_asked() -> None:
     answer = await Asker(NOBODY).ask()
     assert answer.status is Outcome.REFUSED

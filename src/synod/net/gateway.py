@@ -117,7 +117,7 @@ class Gateway:
     # Questions with one answer
 
     async def _ask(self, effect: Ask) -> None:
-        endpoint, is_sent = self._endpoints[0], False
+        endpoint, sent = self._endpoints[0], 0
         question = json.dumps(effect.body).encode()
         connection: HttpConnection | None = None
         try:
@@ -126,19 +126,22 @@ class Gateway:
                 while response is None:
                     is_fresh = not self._idle
                     connection = self._idle.pop() if self._idle else await self._connect_surely()
-                    endpoint, is_sent = self._open.get(connection, endpoint), True
+                    endpoint, sent = self._open.get(connection, endpoint), sent + 1
                     response = await self._send(connection, effect.path, question, is_fresh=is_fresh)
         except _NobodyError:
-            return self._say(effect, Outcome.REFUSED, {"message": self._trouble})
+            status = Outcome.UNKNOWN if sent else Outcome.REFUSED
+            return self._say(effect, status, {"message": self._trouble})
         except (OSError, TimeoutError) as error:
             if connection is not None:
                 self._close(connection)
             reason = explain(error) if str(error) else "no answer in time"
             self._avoid(endpoint, reason)
-            return self._say(effect, Outcome.UNKNOWN if is_sent else Outcome.REFUSED, {"message": reason})
+            return self._say(effect, Outcome.UNKNOWN if sent else Outcome.REFUSED, {"message": reason})
         status, body = _judge(response)
         if status is Outcome.UNKNOWN:  # perhaps it is this member that is cut off from the others
             self._avoid(endpoint, str(body["message"]), is_silent=False)
+        elif status is Outcome.REFUSED and sent > 1:  # an earlier copy may have been done
+            status = Outcome.UNKNOWN
         self._keep(connection)
         self._note_term(body)
         return self._say(effect, status, body)
