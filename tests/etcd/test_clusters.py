@@ -25,16 +25,22 @@ def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(seed: int) -> Non
 @pytest.fixture
 def served() -> tuple[World, Service]:
     """Three nodes, and web on one that does not lead."""
-    service = Service("served")
+    return serve("served", is_web_on_leader=False)
+
+
+def serve(seed: str, *, is_web_on_leader: bool) -> tuple[World, Service]:
+    service = Service(seed)
     service.runs_on_nodes = False
-    world = World("served", "abc", [UnitSpec(unit=WEB)], make_node=service.make_node)
+    world = World(seed, "abc", [UnitSpec(unit=WEB)], make_node=service.make_node)
     service.serve(world)
     world.form()
     world.wait(world.systemctl("a", "start", WEB))
-    while world.active(WEB) == [leader(world)]:
+    for _ in range(40):
+        if (world.active(WEB) == [leader(world)]) is is_web_on_leader:
+            return world, service
         world[leader(world)].kill_agent()
         world.run(USEC_PER_SEC)
-    return world, service
+    raise AssertionError("the office does not come to where it is wanted")
 
 
 def leader(world: World) -> str:
@@ -88,16 +94,8 @@ def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
 
 
 def test_the_bound_holds_when_a_last_word_appears_after_etcds_election() -> None:
-    service = Service("last word")
-    service.runs_on_nodes = False
-    world = World("last word", "abc", [UnitSpec(unit=WEB)], make_node=service.make_node)
-    service.serve(world)
-    world.form()
-    world.wait(world.systemctl("a", "start", WEB))
+    world, service = serve("last word", is_web_on_leader=True)
     (home,) = world.active(WEB)
-    while leader(world) != home:
-        world[leader(world)].kill_agent()
-        world.run(USEC_PER_SEC)
     (bound,) = list_bounds(world[home].agent.node)
     others = [name for name in world.machines if name != home]
     service.cut = dict.fromkeys(others, world.clock.now + VACANCY_USEC)
