@@ -2,23 +2,32 @@
 """The order and the pace in which the node gets the questions of one large start."""
 
 import asyncio
+import io
 from itertools import pairwise
 
-from synod.agent.answers import AWAITS_MAX, Answers
+import pytest
+
+from synod.agent.answers import Answers
 from synod.agent.control import Client
+from synod.agent.precedence import GATES_SEC, Precedence
 from synod.base.ids import UnitName
 from synod.engine.events import Asked
 from synod.model.unit import LocalUnit
+from synod.systemd.bus import NotConnectedError
+
+WEB = UnitName("web.service")
+SOON_SEC = GATES_SEC / 2
 
 
 class Agent:
-    """A member whose PID 1 answers when it has forked all waiters."""
+    """A member whose PID 1 runs one gate."""
 
     bystander = None
 
     def __init__(self) -> None:
         self.member = self.jobs = self
-        self.has_forked = asyncio.Event()
+        self.gates = [WEB]
+        self.questions = 0
         self.clients: list[int] = []
 
     async def begun(self) -> None:
@@ -27,24 +36,69 @@ class Agent:
     async def know(self, unit: UnitName) -> None:
         pass
 
+    async def gated(self) -> list[UnitName]:
+        self.questions += 1
+        await turns(1)
+        return self.gates
+
     async def read_surely(self, unit: UnitName) -> LocalUnit:
-        await self.has_forked.wait()
+        await turns(5)
         return LocalUnit(unit=unit, job="start")
 
     def feed(self, event: Asked) -> None:
         self.clients.append(event.client)
 
 
-async def test_awaits_come_after_their_gate_and_a_few_at_a_time() -> None:
+class Connection(io.BytesIO):
+    """What a client is told."""
+
+    def is_closing(self) -> bool:
+        return self.closed
+
+
+def client(number: int) -> Client:
+    return Client(number, Connection())
+
+
+async def turns(count: int) -> None:
+    for _ in range(count):
+        await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("early", [0, 1, 100])
+async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> None:
     agent, counts = Agent(), [0]
     answers = Answers(agent)
-    questions = [("place", "web.service"), *(("want", f"db{number}.service") for number in range(100))]
-    asked = asyncio.gather(*(answers.ask_waiter(Client(n, None), *one) for n, one in enumerate(questions)))
-    await asyncio.sleep(0)
-    agent.has_forked.set()
-    async with asyncio.timeout(5):
+    questions = [(client(number), "want", f"db{number}.service") for number in range(1, 101)]
+    questions.insert(early, (client(0), "place", WEB))
+    asked = asyncio.gather(*(answers.ask_waiter(*one) for one in questions))
+    async with asyncio.timeout(SOON_SEC):
         while not asked.done():
-            await asyncio.sleep(0)
+            await turns(1)
             counts.append(len(agent.clients))
     assert agent.clients == list(range(len(questions)))
-    assert max(late - early for early, late in pairwise(counts)) <= AWAITS_MAX
+    assert max(late - soon for soon, late in pairwise(counts)) == 1
+    assert agent.questions < 10
+
+
+async def test_a_gate_is_waited_for_until_it_ends_though_that_of_an_earlier_start_was_heard() -> None:
+    agent, earlier = Agent(), client(0)
+    precedence = Precedence(agent.gated)
+    precedence.heard(WEB, earlier)
+    earlier.answer(0)
+    waiting = asyncio.ensure_future(precedence.give_way())
+    await turns(20)
+    assert not waiting.done()
+    agent.gates = []
+    await asyncio.wait_for(waiting, SOON_SEC)
+
+
+async def test_an_await_goes_on_when_a_gate_never_asks() -> None:
+    await asyncio.wait_for(Precedence(Agent().gated, patience_sec=0.01).give_way(), SOON_SEC)
+
+
+async def test_an_await_goes_on_without_a_message_bus() -> None:
+    async def gated() -> list[UnitName]:
+        raise NotConnectedError("no message bus")
+
+    await asyncio.wait_for(Precedence(gated).give_way(), SOON_SEC)

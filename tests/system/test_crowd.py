@@ -14,6 +14,8 @@ pytestmark = pytest.mark.system
 
 WIDTH = 120
 UNIT = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n[X-Synod]\nNodes={node}\n"
+LATE = {"synod-gate@whole.service.service.d/late.conf": "[Service]\nExecStartPre=/bin/sleep 0.2\n"}
+"""Awaits ask before their gate, as they now and then do on a busy machine."""
 
 
 def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing() -> None:
@@ -26,6 +28,7 @@ def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing() -> 
         for node in NODES:
             for name, text in parts.items():
                 Path(f"/proc/{lab.pid(node)}/root/etc/systemd/system/{name}").write_text(text)
+        cluster.place(LATE, ("node1",))
         cluster.place({"whole.service": f"{here}Requires={names}\nAfter={names}\n", "other.service": here})
         cluster.ok("node1", "systemctl", "start", "other.service")
         before = cluster.invocation("node1", "other.service")

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What local clients ask, to what answers it: the node, the daemon, or a view of the state."""
 
-import asyncio
 import time
 from base64 import b64encode
 from collections.abc import Mapping
@@ -13,6 +12,7 @@ from synod.agent.bystander import Bystander
 from synod.agent.control import Client, Json
 from synod.agent.jobs import JobRunner
 from synod.agent.member import RunningMember
+from synod.agent.precedence import Precedence
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
@@ -27,10 +27,6 @@ from synod.model.unit import hold_of
 
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
-AWAITS_MAX: Final = 8
-"""Taken in one turn of the loop: hundreds come at once, and peers and the lease must be heard in between."""
-GATES_SEC: Final = 5.0
-"""How long an await lets gates go first of whose units PID 1 says nothing: longer than it may be busy."""
 
 
 class Agent(Protocol):
@@ -84,9 +80,7 @@ class Answers:
         self._agent = agent
         self._leaving: dict[int, None] = {}
         """Clients that are told that this node has left once that is all over."""
-        self._turn = asyncio.Semaphore(AWAITS_MAX)
-        self._gates: set[asyncio.Future[None]] = set()
-        """Gates whose questions wait for PID 1; each is done when the node has it."""
+        self._precedence = Precedence(agent.jobs.gated)
 
     # Answers out, for the node
 
@@ -137,20 +131,18 @@ class Answers:
             request = await self._waiter_request(verb, UnitName(unit))
             if isinstance(request, requests.Place | requests.Want):
                 client.hush()
+            if isinstance(request, requests.Place):
+                self._precedence.heard(request.unit, client)
             member.feed(Asked(client=client.number, request=request))
 
     async def _waiter_request(self, verb: str, unit: UnitName) -> requests.Request:
         match verb:
             case "place":
-                return await self._gate_request(unit)
+                await self._agent.know(unit)
+                return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
             case "want":
                 await self._agent.know(unit)
-                if self._gates:
-                    # PID 1 answers when it has forked all awaits of a start. Ahead of their gate each would
-                    # wish for its provider alone, which might be placed where the unit may not follow.
-                    await asyncio.wait(self._gates, timeout=GATES_SEC)
-                await self._turn.acquire()
-                asyncio.get_running_loop().call_soon(self._turn.release)
+                await self._precedence.give_way()
                 return requests.Want(unit=unit)
             case "release":
                 seen = await self._agent.jobs.read_surely(unit)
@@ -165,16 +157,6 @@ class Answers:
                 return requests.LeaveForShutdown()
             case _:
                 return requests.Unmanage()
-
-    async def _gate_request(self, unit: UnitName) -> requests.Place:
-        asked = asyncio.get_running_loop().create_future()
-        self._gates.add(asked)
-        try:
-            await self._agent.know(unit)
-            return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
-        finally:
-            self._gates.remove(asked)
-            asked.set_result(None)
 
     # synodctl
 

@@ -40,6 +40,11 @@ class Client:
         self._kept: dict[str, str] | None = None
         """During a hush: the last line of each kind."""
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether it has neither been answered nor hung up."""
+        return not self.is_answered and not self._writer.is_closing()
+
     def hush(self, seconds: float = HUSH_SEC) -> None:
         """Keep back for a while what a waiter is told before its answer."""
         self._kept = {}
@@ -80,7 +85,7 @@ class Client:
         self._writer.close()
 
     def _write(self, text: str) -> None:
-        if not self.is_answered and not self._writer.is_closing():
+        if self.is_waiting:
             self._writer.write(text.encode())
 
 

@@ -15,7 +15,7 @@ from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.effects import Look, RunJob
 from synod.engine.events import Event, JobDone, Looked, UnitSeen
-from synod.model.unit import LocalUnit, unclear
+from synod.model.unit import LocalUnit, subject_of, unclear
 from synod.planner.downtime import Times
 from synod.systemd.bus import NotConnectedError
 from synod.systemd.cgroup import is_populated
@@ -143,6 +143,11 @@ class JobRunner:
         while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (nobody tells)
             await asyncio.sleep(RECHECK_SEC)
         return seen
+
+    async def gated(self) -> list[UnitName]:
+        """List the units whose gates run, or are about to; raises as Bus.call() does."""
+        gates = await self._manager.list_units(["synod-gate@*"])
+        return [subject_of(gate.unit) for gate in gates if gate.job_type == "start"]
 
     async def trouble(self) -> str:
         """Say that nothing can be started or stopped here, because PID 1 or the way to it stands still."""

@@ -37,12 +37,11 @@ from synod.model.command import CloseLog, NodeState, Observe, Plan, Release, Wis
 from synod.model.image import decode_state, encode_state
 from synod.model.payload import decode_command
 from synod.model.state import ClusterState
-from synod.model.unit import LocalUnit
+from synod.model.unit import LocalUnit, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""
 PRIORITY_ERROR: Final = 3
-_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@")
 
 
 class Node:
@@ -269,7 +268,7 @@ class Node:
             self._parts.resets.resists(unit.unit)
             self._parts.keeper.resists(unit.unit)
         self._parts.reporter.unit_seen(unit.unit)
-        self.desk.touch([_subject(unit.unit)])
+        self.desk.touch([subject_of(unit.unit)])
         self._parts.barriers.unit_seen()
 
     # One round
@@ -416,11 +415,3 @@ class Node:
         """Answer those whose leases hang on this node's leading."""
         for nonce in self._parts.lease.confirmed(token, is_leading=is_leading):
             self._switchboard.renewed(LeaseReply(nonce=nonce))
-
-
-def _subject(unit: UnitName) -> UnitName:
-    """Name the unit that a template unit of ours stands beside, or the unit itself."""
-    for prefix in _TEMPLATES:
-        if unit.startswith(prefix):
-            return UnitName(unit.removeprefix(prefix).rpartition(".")[0])
-    return unit

@@ -15,6 +15,7 @@ DOWN_JOBS: Final = ("stop", "restart", "try-restart")
 
 
 _UNCLEAR: Final = "unknown"
+_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,3 +95,11 @@ def bound_of(unit: UnitName) -> UnitName:
 def hold_of(unit: UnitName) -> UnitName:
     """Name the service whose stop job delays that of the unit until its dependants are down."""
     return UnitName(f"synod-hold@{unit}.service")
+
+
+def subject_of(unit: UnitName) -> UnitName:
+    """Name the unit that a template unit of ours stands beside, or the unit itself."""
+    for prefix in _TEMPLATES:
+        if unit.startswith(prefix):
+            return UnitName(unit.removeprefix(prefix).rpartition(".")[0])
+    return unit
