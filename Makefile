@@ -60,7 +60,7 @@ bench-failover: host deb ## time until what a lost node ran is up elsewhere, aga
 bench-log: host ## the ordered log against etcd: throughput, latency, and the gap when the leader dies (2 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_log --output $(BUILD)/bench
 
-bench-ordering: host deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (2 minutes)
+bench-ordering: host deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench
 
 conformance: host deb ## every dependency and event on one node and across three: the same but for what is intended (15 minutes)

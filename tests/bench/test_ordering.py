@@ -28,7 +28,8 @@ def test_a_ratio_is_our_median_by_that_of_plain_systemd():
 def test_the_last_line_has_every_ratio():
     said = json.loads(result(compared(), IDLE))
     assert said["bench"] == "ordering"
-    assert said["ratios"] == {"provider_up": None, "provider_down": None, "chain20": 2.0, "fan50": None}
+    unmeasured = dict.fromkeys(("provider_up", "standing", "provider_down", "fan50"))
+    assert said["ratios"] == {"chain20": 2.0, **unmeasured}
     assert said["figures"]["chain20_synod_median_s"] == 0.3
     assert said["figures"]["idle_cpu_percent"] == 0.5
 

@@ -20,6 +20,7 @@ from bench_ordering.figures import (
     FAN,
     PROVIDER_DOWN,
     PROVIDER_UP,
+    STANDING,
     SYSTEMS,
     Figures,
     Idle,
@@ -28,30 +29,33 @@ from bench_ordering.figures import (
     table,
 )
 from bench_ordering.rig import ALONE, Rig
-from bench_ordering.shapes import NODES, Shape, chain, fan
+from bench_ordering.shapes import NODES, Shape, Unit, chain, fan
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 
 RELEASE: Final = "bookworm"
 _LAB: Final = "bor"
 _PAIR: Final = chain("pair", 2)
+_BASE: Final = Unit(name="base.service", node=NODES[0])
+_USER: Final = Unit(name="user.service", node=NODES[1], needs=(_BASE.name,), is_exclusive=False)
 SHAPES: Final[Mapping[Measure, Shape]] = {
     PROVIDER_DOWN: Shape(units=_PAIR),
     PROVIDER_UP: Shape(units=_PAIR, up=(_PAIR[0].name,)),
+    STANDING: Shape(units=(_BASE, _USER), up=(_BASE.name,)),
     CHAIN: Shape(units=chain("chain", 20)),
     FAN: Shape(units=fan("fan", 50)),
 }
 _NOTES: Final = """\
 The time is that of "systemctl start" for the unit that needs all others, where it belongs; it is active
 then. All units are oneshots that run /bin/true. With Synod a unit and what it needs are on different nodes,
-and each start is a new decision: nothing is placed beforehand. Runs alternate on one computer, whose
-processors the nodes share."""
+and each start is a new decision: nothing is placed beforehand. With Instances=all there is none, and what is
+left is the cost of the dependency. Runs alternate on one computer, whose processors the nodes share."""
 
 
 def main() -> int:
     """Run the benchmark."""
     parser = argparse.ArgumentParser(prog="make bench-ordering", description="What a dependency costs.")
-    parser.add_argument("--rounds", type=_positive, default=5, help="runs of each kind (default: 5)")
+    parser.add_argument("--rounds", type=_positive, default=15, help="runs of each kind (default: 15)")
     parser.add_argument("--deb", type=Path, required=True, help="package of Synod")
     parser.add_argument("--output", type=Path, default=Path("build/bench"), help="where the chart goes")
     options = parser.parse_args()
@@ -63,7 +67,9 @@ def main() -> int:
             lab.up(nodes=len((*NODES, ALONE)), release=RELEASE, deb=options.deb)
             rig = Rig(lab)
             rig.set_up()
-            rig.install([unit for shape in SHAPES.values() if not shape.up for unit in shape.units])
+            rig.install([unit for shape in SHAPES.values() for unit in shape.units])
+            for system in SYSTEMS:
+                rig.start(system, _BASE)
             for number in range(options.rounds):
                 _play(rig, figures, f"round {number + 1} of {options.rounds}")
             seen = idle.measure(rig)

@@ -29,10 +29,11 @@ class Measure:
 
 
 PROVIDER_UP: Final = Measure(name="provider_up", text="a unit whose provider is up", goal="<= 1.3")
+STANDING: Final = Measure(name="standing", text="the same with Instances=all", goal="")
 PROVIDER_DOWN: Final = Measure(name="provider_down", text="a unit and its provider", goal="<= 2")
 CHAIN: Final = Measure(name="chain20", text="a chain of 20", goal="<= 2, max 5")
 FAN: Final = Measure(name="fan50", text="a unit that needs 50 others", goal="<= 2, max 5")
-MEASURES: Final = (PROVIDER_UP, PROVIDER_DOWN, CHAIN, FAN)
+MEASURES: Final = (PROVIDER_UP, STANDING, PROVIDER_DOWN, CHAIN, FAN)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

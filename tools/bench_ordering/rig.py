@@ -71,8 +71,8 @@ class Rig:
 
         By a word for each unit: one that went down with another one would come back with it.
         """
-        if system != OURS:
-            self.run(ALONE, "systemctl", "stop", *shape.down)
+        if system != OURS or not shape.last.is_exclusive:
+            self.run(_node(system, shape.last.node), "systemctl", "stop", *shape.down)
             return
         for unit in shape.down:
             self.ask("stop", unit=unit)

@@ -31,6 +31,8 @@ class Unit:
     name: str
     node: str
     needs: Sequence[str] = ()
+    is_exclusive: bool = True
+    """Else its grant is a standing one: its start is no decision."""
 
     def alone(self) -> str:
         """Return its file for a node without a cluster."""
@@ -38,7 +40,8 @@ class Unit:
 
     def annotated(self) -> str:
         """Return its file for a cluster."""
-        return _TEXT.format(name=self.name, keys=f"\n[X-Synod]\nNodes={self.node}\n{self._dependencies()}")
+        place = f"Nodes={self.node}\n" + ("" if self.is_exclusive else "Instances=all\n")
+        return _TEXT.format(name=self.name, keys=f"\n[X-Synod]\n{place}{self._dependencies()}")
 
     def _dependencies(self) -> str:
         names = " ".join(self.needs)
