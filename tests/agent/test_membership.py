@@ -26,7 +26,7 @@ def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
     assert files.load() is None
     files.save(MEMBERSHIP)
     assert files.load() == MEMBERSHIP
-    assert files.marker.read_text() == "0123456789abcdef\n"
+    assert files.marker.read_text() == f"0123456789abcdef\n{MEMBERSHIP.node}\n"
 
 
 def test_forgetting_leaves_nothing(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ class Bench:
 
     def __init__(self, *files: UnitFile) -> None:
         self.clock = Clock()
-        self.files = UnitFiles()
+        self.files = UnitFiles("node1")
         self.files._loaded.update({file.unit: file for file in files})
         self.behaviours = {file.unit: Behaviour() for file in files}
         self.paths: set[str] = set()

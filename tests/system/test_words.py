@@ -7,7 +7,7 @@ from textwrap import dedent
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, ROOT, STARTED, STOPPING, Cluster
+from .conftest import NODES, ONE_RELEASE, ROOT, STARTED, STOPPED, STOPPING, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 
@@ -121,3 +121,18 @@ def test_a_move_that_starts_first_leaves_no_gap(cluster: Cluster) -> None:
         environment = cluster.ok("node2", "cat", "/run/synod/env/mover.service")
         assert "SYNOD_EPOCH=" in environment
         assert "SYNOD_SOURCE" not in environment, "a later start has nothing to fetch"
+
+
+def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_dependant(cluster: Cluster) -> None:
+    store = "[X-Synod]\nNodes={}\n" + SERVICE
+    user = f"[X-Synod]\nNodes=node1\nRequires=store.service\nAfter=store.service\n{SERVICE}"
+    user += "ExecStop=/bin/sleep 1\n"
+    with cluster.units({"store.service": store.format("node1"), "user.service": user}):
+        cluster.ok("node1", "systemctl", "start", "user.service")
+        assert "store.service" in cluster.property("node1", "user.service", "After").split()
+        cluster.place({"store.service": store.format("node2")}, ("node1",))
+        assert "store.service" not in cluster.property("node1", "user.service", "After").split()
+        asked = time.time()
+        cluster.ok("node1", "systemctl", "stop", "store.service", "user.service")
+        stopped = cluster.last("node1", "user.service", STOPPED)
+        assert asked < stopped <= cluster.last("node1", "store.service", STOPPING)

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What makes this machine a member, on disk.
 
-``/etc/synod/member`` holds the cluster id and is what the generator looks for: without it no unit is gated.
-It is written last when a node joins and removed first when it leaves. The rest is in /var/lib/synod: keys,
-log, and the members known when it joined, to begin with.
+``/etc/synod/member`` holds the cluster id and the node's name, and is what the generator looks for: without
+it no unit is gated. It is written last when a node joins and removed first when it leaves. The rest is in
+/var/lib/synod: keys, log, and the members known when it joined, to begin with.
 """
 
 import json
@@ -102,7 +102,7 @@ class MembershipFiles:
         self.log.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_file(self._facts, json.dumps(data, indent=1).encode())
         self.marker.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-        write_file(self.marker, f"{membership.cluster_id}\n".encode(), 0o644)
+        write_file(self.marker, f"{membership.cluster_id}\n{membership.node}\n".encode(), 0o644)
 
     def forget(self) -> None:
         """Be no member any more; the log and the keys go with it."""

@@ -7,7 +7,7 @@ Held equal by hand to generators/synod-generator and units/; conditions are path
 from dataclasses import dataclass, field
 from typing import Final
 
-from synod.base.ids import Epoch, UnitName
+from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
@@ -81,8 +81,8 @@ class Behaviour:
         return is_stuck
 
 
-def annotated(spec: UnitSpec, *, passes_reload: bool = False) -> UnitFile:
-    """Return a unit with the drop-in that the generator writes for its annotation."""
+def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = False) -> UnitFile:
+    """Return a unit with the drop-in that the generator writes, where Nodes= keeps the ``remote`` off."""
     gate = UnitName(f"synod-gate@{spec.unit}.service")
     requires, wants, after = [gate], [hold_of(spec.unit)], [gate]
     for names, mirror, found in (
@@ -94,12 +94,13 @@ def annotated(spec: UnitSpec, *, passes_reload: bool = False) -> UnitFile:
             found.append(mirror(name))
             if name in spec.after and mirror(name) not in after:
                 after.append(mirror(name))
+    mirrored = remote.intersection((*spec.requires, *spec.binds_to))
     needs = (GRANT + spec.unit, LEASE) if spec.is_exclusive else (GRANT + spec.unit,)
     return UnitFile(
         unit=spec.unit,
         requires=tuple(requires),
         wants=tuple(wants),
-        after=(*after, *spec.after),
+        after=(*after, *(name for name in spec.after if name not in mirrored)),
         before=(DRAIN, *spec.before),
         needs=needs,
         passes_reload=passes_reload or bool(spec.propagates_reload_to),
@@ -141,6 +142,7 @@ def of_synod(unit: UnitName) -> UnitFile | None:
 class UnitFiles:
     """All files of one node, and their edges read backwards."""
 
+    node: NodeName
     specs: dict[UnitName, UnitSpec] = field(default_factory=dict)
     plain: dict[UnitName, None] = field(default_factory=dict)
     """Units that have a file whether they are annotated or not."""
@@ -155,8 +157,9 @@ class UnitFiles:
         for unit in [unit for unit in self._loaded if not unit.startswith("synod-")]:
             del self._loaded[unit]
         listened_to = {name for spec in specs.values() for name in spec.reload_propagated_from}
+        remote = {unit for unit, spec in specs.items() if spec.nodes and self.node not in spec.nodes}
         for spec in specs.values():
-            self._loaded[spec.unit] = annotated(spec, passes_reload=spec.unit in listened_to)
+            self._loaded[spec.unit] = annotated(spec, remote=remote, passes_reload=spec.unit in listened_to)
 
     def mask(self, unit: UnitName) -> None:
         """Take a unit's annotation and its edges away, as a mask and the reload after it do."""

@@ -70,7 +70,7 @@ class Machine:
         self._watch = watch
         self._make_node = make_node
         self.disk = Disk(clock, dice)
-        self.files = UnitFiles()
+        self.files = UnitFiles(name)
         self.behaviours: dict[UnitName, Behaviour] = {}
         self.enabled: list[UnitName] = []
         self.run: dict[str, int] = {}
