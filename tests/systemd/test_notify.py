@@ -1,4 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
+import asyncio
 import os
 import socket
 
@@ -39,6 +40,19 @@ def test_nobody_listens_and_nothing_happens(environ):
     notifier = Notifier(environ)
     assert not notifier.is_enabled
     assert notifier.ready() is False
+
+
+async def test_what_finds_the_queue_full_is_sent_when_there_is_room(tmp_path):
+    path = str(tmp_path / "notify")
+    notifier = Notifier({"NOTIFY_SOCKET": path})
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as server:
+        server.bind(path)
+        queued = next(count for count in range(100_000) if not notifier.watchdog())
+        notifier.ready("old")
+        notifier.status("new")
+        async with asyncio.timeout(5):
+            said = [await asyncio.get_running_loop().sock_recv(server, 4096) for _ in range(queued + 1)]
+    assert said[-1] == b"WATCHDOG=1\nREADY=1\nSTATUS=new"
 
 
 def test_a_socket_that_went_away_is_no_error(tmp_path):

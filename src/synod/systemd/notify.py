@@ -6,12 +6,17 @@ decides nothing: when the watchdog deserves a ping is the caller's judgement. So
 sd_watchdog_enabled(3).
 """
 
+import asyncio
 import logging
 import os
 import socket
 from collections.abc import Mapping
+from typing import Final
 
 from synod.base.usec import Usec
+
+RETRY_SEC: Final = 0.02
+"""Between two attempts while the queue of PID 1's socket is full, as when hundreds of services start."""
 
 _logger = logging.getLogger(__name__)
 
@@ -24,6 +29,9 @@ class Notifier:
         # A leading "@" stands for the abstract namespace; vsock is for virtual machines' own PID 1.
         self._address = "\0" + path[1:] if path.startswith("@") else path if path.startswith("/") else ""
         self._watchdog_usec = _watchdog_usec(environ)
+        self._unsent: dict[str, str] = {}
+        """The last assignment to each variable."""
+        self._retry: asyncio.TimerHandle | None = None
 
     @property
     def is_enabled(self) -> bool:
@@ -36,14 +44,23 @@ class Notifier:
         return self._watchdog_usec
 
     def send(self, *lines: str) -> bool:
-        """Send assignments such as ``READY=1`` in one datagram; return whether they were handed over."""
+        """Send assignments such as ``READY=1`` in one datagram; return whether they were handed over.
+
+        Never blocks: what PID 1 has no room for is sent later by the running loop.
+        """
         if not self._address:
             return False
+        if self._retry is not None:
+            self._retry.cancel()
+        due, self._unsent = self._unsent | {line.partition("=")[0]: line for line in lines}, {}
         try:
             with socket.socket(
                 socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
             ) as sender:
-                sender.sendto("\n".join(lines).encode(), self._address)
+                sender.sendto("\n".join(due.values()).encode(), self._address)
+        except BlockingIOError:
+            self._unsent, self._retry = due, asyncio.get_running_loop().call_later(RETRY_SEC, self.send)
+            return False
         except OSError as error:
             _logger.warning("Cannot notify the service manager, ignoring: %s", error)
             return False
