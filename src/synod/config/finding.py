@@ -120,6 +120,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "An exclusive unit on a virtual machine: no lease covers a pause; the node needs a fence device.",
     ),
+    "too-many-providers": (
+        Severity.WARNING,
+        "A unit that pulls in hundreds: systemd may be busy with it for so long that the node is reset.",
+    ),
     "binds-to-without-after": (Severity.WARNING, "BindsTo= without After=: the start does not wait."),
     "requires-without-after": (Severity.INFO, "Requires= without After=: both start at the same time."),
     "local-requires": (

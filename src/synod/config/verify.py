@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.config.annotation import Mention
-from synod.config.checks.dependencies import circles, edges
+from synod.config.checks.dependencies import circles, edges, width
 from synod.config.checks.files import (
     gate_removed,
     ignored_files,
@@ -47,7 +47,7 @@ def verify(
     """Check all units below a root, or the given unit files and drop-ins in the midst of those.
 
     With files, findings about others are left out, unless a circle goes through a unit of theirs.
-    ``host`` is what the agent goes by; without it synod.conf(5) is read. ``virtualization`` is what
+    Without a ``host`` synod.conf(5) is read. ``virtualization`` is what
     systemd-detect-virt --vm says, empty when unknown. Sorted by file and line.
     """
     host = host or load_host(root)
@@ -149,6 +149,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
             hint = view.similar(unit.name)
             yield at_annotation(annotation, "no-fragment", message, hint=hint)
         yield from edges(view, unit, annotation)
+        yield from width(unit, annotation)
         yield from placement(view, unit, annotation)
         yield from settings(view, unit, annotation)
         yield from gate_removed(unit)

@@ -20,6 +20,9 @@ _NEEDS: Final = {
     "Requires": "requires-without-after", "Requisite": "requires-without-after",
     "BindsTo": "binds-to-without-after",
 }  # fmt: skip
+_MIRRORED: Final = ("Requires", "RequiresAny", "Wants", "BindsTo", "Upholds")
+PROVIDERS_MAX: Final = 300
+"""PID 1 of a small machine does nothing else for two seconds when it starts their awaits: half the fuse."""
 
 
 def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -35,6 +38,15 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
         if key in _NEEDS and name not in ordered:
             message = f"{key}={name} does not wait for it"
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
+
+
+def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """More providers than PID 1 can load and wait for between two feeds of the fuse."""
+    named = list({one.value: one for one in annotation.mentions if one.key in _MIRRORED}.values())
+    if len(named) > PROVIDERS_MAX:
+        message = f"it pulls in {len(named)} units, which can keep systemd busy until the node is reset"
+        hint = f"start them in groups of {PROVIDERS_MAX} at most"
+        yield at_mention(named[PROVIDERS_MAX], unit, "too-many-providers", message, hint)
 
 
 def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]:
