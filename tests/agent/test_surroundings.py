@@ -52,7 +52,6 @@ async def read(unit: UnitName) -> LocalUnit:
 
 
 async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(surroundings, "verify", lambda _, host: ())  # it would look at this machine
     generated, events = Generated(), list[Event]()
     home = surroundings.Surroundings(
         Bus(), generated, None, None, events.append, {}  # type: ignore[arg-type]

@@ -75,6 +75,7 @@ def test_a_circle_across_nodes_is_refused_and_shown(cluster: Cluster) -> None:
         assert verdict.returncode == ExitStatus.FAILURE
         assert "left.service" in verdict.stdout
         assert "right.service" in verdict.stdout
+        cluster.wait(lambda: "[cycle]" in cluster.journal("node1", "-u", "synod.service"), "it is logged")
 
 
 def test_a_provider_that_exists_nowhere(cluster: Cluster) -> None:

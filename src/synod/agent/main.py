@@ -16,6 +16,8 @@ from synod.systemd.notify import Notifier
 from synod.systemd.paths import Paths
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
+_SWITCH_SEC = 0.0005
+"""How long the loop may wait for a busy thread after each system call; Python's own choice is 5 ms."""
 
 
 def main() -> None:
@@ -23,6 +25,7 @@ def main() -> None:
     if "--version" in sys.argv[1:]:
         sys.stdout.write(f"synodd {__version__}\n")
         return
+    sys.setswitchinterval(_SWITCH_SEC)
     journal, paths = Journal(), Paths.from_environment()
     handlers = [JournalHandler(journal)]
     logging.basicConfig(level=logging.DEBUG, format="%(message)s", handlers=handlers, force=True)

@@ -15,13 +15,12 @@ from typing import Any, Final
 
 from synod.agent.doorman import Doorman
 from synod.agent.jobs import JobRunner
+from synod.agent.linter import lint
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.config.finding import Severity
 from synod.config.load import host_below, parse_unit
 from synod.config.specifiers import Host, split_name
-from synod.config.verify import verify
 from synod.engine.events import BootOver, Event, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
@@ -39,6 +38,8 @@ KNOW_SEC: Final = 3.0
 """How long a question about an unknown instance may be held up; without its annotation it is refused."""
 TOGETHER: Final = 8
 """Units whose files PID 1 is asked for at the same time; somebody's start waits for no more than these."""
+LINT_SEC: Final = 1.0
+"""How long annotations stand before they are checked: reloads come in rows."""
 MENTION_ROUNDS_MAX: Final = 8
 """Instances that name instances that name instances: a template may name itself without end."""
 
@@ -153,16 +154,19 @@ class Surroundings:
 
         That takes PID 1 some ms for each of them, so there should be somebody to feed with it.
         """
+        await self._reread.wait()
         while True:
-            await self._reread.wait()
             self._reread.clear()
             try:
                 await self._read_all()
-                await self._lint()
             except SynodError as error:
                 _logger.warning("Cannot read the annotations, retrying: %s", error)
                 await asyncio.sleep(1)
-                self._reread.set()
+                continue
+            async with asyncio.TaskGroup() as tasks:
+                linting = tasks.create_task(self._lint())
+                await self._reread.wait()
+                linting.cancel()
 
     async def _read_all(self) -> None:
         async with self._reading:
@@ -170,7 +174,7 @@ class Surroundings:
 
     async def _read_in_turn(self) -> None:
         self._is_about_to_watch = True
-        check = self._generated.check()
+        check = await asyncio.to_thread(self._generated.check)
         self._complain((text, None) for text in self._generated.problems())
         if check.restored or check.ungated:
             names = ", ".join((*check.restored, *check.ungated))
@@ -225,11 +229,8 @@ class Surroundings:
         return loaded.annotation.spec
 
     async def _lint(self) -> None:
-        """Log what ``synodctl verify`` would say; nothing is started or stopped because of it."""
-        findings = await asyncio.to_thread(verify, Path("/"), host=self._host())
-        self._complain(
-            (str(finding), finding.unit) for finding in findings if finding.severity is not Severity.INFO
-        )
+        await asyncio.sleep(LINT_SEC)
+        self._complain((str(finding), finding.unit) for finding in await lint())
 
     def _complain(self, problems: Iterable[tuple[str, str | None]]) -> None:
         """Write each problem once, not at every reload."""

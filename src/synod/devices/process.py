@@ -42,8 +42,8 @@ class Killed:
 
 
 async def run(argv: Sequence[str], *, stdin: str, environment: Mapping[str, str],
-              seconds: float) -> Ended | Killed:
-    """Run a program for at most so many seconds.
+              seconds: float, kept: int = OUTPUT_BYTES_MAX) -> Ended | Killed:
+    """Run a program for at most so many seconds; of each stream the last ``kept`` bytes are returned.
 
     Cancelling kills the program. Raises OSError when it cannot be started.
     """
@@ -54,7 +54,7 @@ async def run(argv: Sequence[str], *, stdin: str, environment: Mapping[str, str]
         stack.callback(os.close, watch)
         assert process.stdout is not None
         assert process.stderr is not None
-        outputs = (_Tail(process.stdout.fileno()), _Tail(process.stderr.fileno()))
+        outputs = (_Tail(process.stdout.fileno(), kept), _Tail(process.stderr.fileno(), kept))
         for output in outputs:
             output.follow()
             stack.callback(output.close)
@@ -69,9 +69,10 @@ async def run(argv: Sequence[str], *, stdin: str, environment: Mapping[str, str]
 class _Tail:
     """The last bytes of a stream."""
 
-    def __init__(self, descriptor: int) -> None:
+    def __init__(self, descriptor: int, kept: int) -> None:
         os.set_blocking(descriptor, False)
         self._descriptor = descriptor
+        self._kept = kept
         self._bytes = b""
 
     def follow(self) -> None:
@@ -92,7 +93,7 @@ class _Tail:
             data = os.read(self._descriptor, _READ_BYTES)
         except BlockingIOError:
             return False
-        self._bytes = (self._bytes + data)[-OUTPUT_BYTES_MAX:]
+        self._bytes = (self._bytes + data)[-self._kept :]
         if not data:
             self.close()
         return bool(data)

@@ -1,0 +1,31 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The findings of another process are those of verify."""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from synod.agent.linter import VERIFY, lint
+from synod.config.finding import Severity
+from synod.config.verify import verify
+
+SOURCE = Path(__file__).resolve().parents[2] / "src"
+
+
+async def test_all_but_remarks_come_back(tmp_path: Path) -> None:
+    units = tmp_path / "etc/systemd/system"
+    units.mkdir(parents=True)
+    for number in range(50):
+        (units / f"{number}.service").write_text("[X-Synod]\n[Service]\nExecStart=/bin/db\nKillMode=none\n")
+    synodctl = (sys.executable, "-Bc", "from synod.cli.main import main; main()")
+    found = await lint(("env", f"SYNOD_ROOT={tmp_path}", f"PYTHONPATH={SOURCE}", *synodctl, *VERIFY[-2:]))
+    serious = [str(one) for one in verify(tmp_path) if one.severity is not Severity.INFO]
+    assert list(map(str, found)) == serious
+    assert 50 == len(found) < len(verify(tmp_path))
+
+
+@pytest.mark.parametrize("argv", [("/nowhere",), ("false",), ("sleep", "60")])
+async def test_a_check_that_fails_is_told(argv: tuple[str, ...], caplog: pytest.LogCaptureFixture) -> None:
+    assert await lint(argv, seconds=0.1) == []
+    assert "try: synodctl verify" in caplog.text
