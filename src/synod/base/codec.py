@@ -270,11 +270,11 @@ def _sequence(write_item: _Convert, read_item: _Convert, items_max: int) -> tupl
         assert isinstance(value, tuple)
         if len(value) > items_max:
             raise TooLargeError(f"{len(value)} items, the limit is {items_max}")
-        return [write_item(item) for item in value]
+        return [write_item(item) for item in value] if value else []
 
     def read(value: object) -> object:
         assert isinstance(value, list)
-        return tuple([read_item(item) for item in value])
+        return tuple([read_item(item) for item in value]) if value else ()
 
     return write, read
 

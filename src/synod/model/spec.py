@@ -182,6 +182,9 @@ class UnitSpec:
         return tuple(dict.fromkeys((*self.pulled_in, *self.on_failure, *self.on_success)))
 
 
+_FIELDS: Final = sorted(fields(UnitSpec), key=lambda field: field.name)
+
+
 def digest(spec: UnitSpec) -> str:
     """Return 64 hex digits that are equal on two nodes exactly when the specs are equal.
 
@@ -189,7 +192,7 @@ def digest(spec: UnitSpec) -> str:
     computes the same digest for every annotation that does not use it.
     """
     state = hashlib.sha256()
-    for field in sorted(fields(spec), key=lambda field: field.name):
+    for field in _FIELDS:
         value = getattr(spec, field.name)
         if value != field.default:
             # Nothing in a list holds a space or a newline: lines cannot be confused.
