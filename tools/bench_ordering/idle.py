@@ -10,6 +10,7 @@ from bench_ordering.figures import Idle
 from bench_ordering.rig import Rig
 from bench_ordering.shapes import NODES, Unit
 from synod.base.errors import SynodError
+from witness.agent import wait_reported
 
 UNITS: Final = 1000
 WATCH_SEC: Final = 30.0
@@ -28,7 +29,7 @@ def measure(rig: Rig) -> Idle:
     before = [_memory_kb(rig, pid) for pid in processes]
     units = [Unit(name=f"idle{number}.service", node=_NODE) for number in range(UNITS)]
     rig.write(_NODE, {unit.name: unit.annotated() for unit in units})
-    rig.wait_known(units[-1], [_NODE])
+    wait_reported(rig.lab, [_NODE], (unit.name for unit in units))
     _settle(rig, processes)
     after = [_memory_kb(rig, pid) for pid in processes]
     reloads, cpu = _reloads(rig), _cpu_sec(rig, agent)

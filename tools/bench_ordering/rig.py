@@ -48,12 +48,7 @@ class Rig:
         files = {unit.name: unit.annotated() for unit in units}
         with ThreadPoolExecutor(len(NODES)) as pool:
             list(pool.map(lambda node: self.write(node, files), NODES))
-        self.wait_known(units[-1], NODES)
-
-    def wait_known(self, unit: Unit, nodes: Sequence[str]) -> None:
-        """Wait until nodes have reported a unit: each reports all that is new in one piece."""
-        self.wait(lambda: set(nodes) <= set(self.ask("show", unit=unit.name).get("reports", ())),
-                  f"reports of {unit.name}")  # fmt: skip
+        agent.wait_reported(self.lab, NODES, files)
 
     def write(self, node: str, files: Mapping[str, str]) -> None:
         """Write unit files on one node, and let systemd read them."""

@@ -12,6 +12,7 @@ from conformance.judge import Outcome
 from conformance.matrix import EVENTS, ROLES, Cell
 from synod.base.errors import TimedOutError
 from synod.lab.cluster import Lab
+from witness.agent import wait_reported
 
 MEMBERS: Final = ("node1", "node2", "node3")
 """Where db, web and app run in the cluster."""
@@ -159,7 +160,7 @@ def play_across(lab: Lab, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
     """Play cells on the members of a cluster."""
     world = World(lab, MEMBERS)
     world.install(cells, is_cluster=True)
-    _wait_until_known(lab, cells[-1].unit("db"))
+    wait_reported(lab, MEMBERS, (cell.unit(role) for cell in cells for role in cell.rule.roles))
     outcomes = _play(world, cells)
     world.clear(cells)
     return outcomes
@@ -173,14 +174,3 @@ def _play(world: World, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
     for event in EVENTS:
         world.act([cell for cell in cells if cell.event == event])
     return world.outcomes(cells)
-
-
-def _wait_until_known(lab: Lab, unit: str) -> None:
-    """Wait until every member has reported a unit: each reports all that is new in one piece."""
-    deadline = time.monotonic() + SETTLE_SEC
-    while time.monotonic() < deadline:
-        done = lab.exec(MEMBERS[0], ("synodctl", "show", unit, "--json=short"), check=False)
-        if done.returncode == 0 and set(MEMBERS) <= set(json.loads(done.stdout)["reports"]):
-            return
-        time.sleep(0.5)
-    raise TimedOutError(f"the cluster does not know {unit}")

@@ -21,6 +21,7 @@ from synod.model.command import (
     SetNode,
     SpecReport,
 )
+from synod.model.pieces import first_piece
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
@@ -133,7 +134,7 @@ class Reporter:
 
         reports = tuple(
             SpecReport(unit=unit, spec=desk.specs.get(unit), is_running=self._is_running(unit))
-            for unit in news
+            for unit in first_piece(news, desk.specs)
         )
         self._proposals.put(ReportSpecs(node=desk.me, reports=reports), settled)
 
