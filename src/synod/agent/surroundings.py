@@ -192,7 +192,7 @@ class Surroundings:
     async def _specs(self) -> list[UnitSpec]:
         """Read all annotations, and those of the instances that they name."""
         found: dict[UnitName, UnitSpec | None] = {}
-        host = self._host()
+        host = replace(host_below(Path("/")), defaults=self._defaults)
         for _ in range(MENTION_ROUNDS_MAX):
             new = [unit for unit in await self._annotated() if unit not in found]
             for start in range(0, len(new), TOGETHER):
@@ -204,9 +204,6 @@ class Surroundings:
             if not new:
                 break
         return [spec for spec in found.values() if spec is not None]
-
-    def _host(self) -> Host:
-        return replace(host_below(Path("/")), defaults=self._defaults)
 
     async def _annotated(self) -> list[UnitName]:
         """List the units that the generator gated; of a template, the instances loaded or mentioned."""

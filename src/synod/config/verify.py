@@ -41,16 +41,14 @@ def verify(
     root: Path = Path("/"),
     files: Sequence[Path] | None = None,
     *,
-    host: Host | None = None,
     virtualization: str = "",
 ) -> list[Finding]:
     """Check all units below a root, or the given unit files and drop-ins in the midst of those.
 
     With files, findings about others are left out, unless a circle goes through a unit of theirs.
-    Without a ``host`` synod.conf(5) is read. ``virtualization`` is what
-    systemd-detect-virt --vm says, empty when unknown. Sorted by file and line.
+    ``virtualization`` is what systemd-detect-virt --vm says, empty when unknown. Sorted by file and line.
     """
-    host = host or load_host(root)
+    host = load_host(root)
     index = scan(root)
     units = _load_all(index, host)
     subjects = dict.fromkeys(units)
