@@ -241,6 +241,22 @@ async def test_the_silent_are_asked_last() -> None:
         await asker.gateway.stop()
 
 
+async def test_who_was_silent_once_is_asked_again_if_the_others_are_of_no_use() -> None:
+    error = http({"error": "etcdserver: no leader", "message": "etcdserver: no leader", "code": 14}, 503)
+    answers = iter([b"", http({})])
+
+    async def come_back(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await saying(next(answers))(reader, writer)
+
+    async with server(come_back) as restarted, server(saying(error)) as cut_off:
+        asker = Asker(restarted, cut_off)
+        async with asyncio.timeout(WAIT_SEC):
+            while (answer := await asker.ask()).status is not Outcome.DONE:
+                assert answer.status is Outcome.UNKNOWN
+                await asyncio.sleep(0.1)
+        await asker.gateway.stop()
+
+
 @pytest.mark.parametrize(
     ("code", "expected"),
     [

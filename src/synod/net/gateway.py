@@ -40,6 +40,11 @@ COMPANY_USEC: Final = Usec(150 * USEC_PER_MSEC)
 answer a caller at once, however busy their machines are.
 """
 
+SILENT_USEC: Final = Usec(3 * USEC_PER_SEC)
+"""For so long a member that did not answer at all is asked last: an election of etcd's, in which the others
+answer with errors. No longer, for it may be back, and who answers with errors may be cut off for good.
+"""
+
 FIELDS: Final = {"Content-Type": "application/json", "Grpc-Metadata-hasleader": "true"}
 """The second lets a member that is cut off from the others say so, also on a watch, instead of waiting."""
 
@@ -84,8 +89,8 @@ class Gateway:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._watching: asyncio.Task[None] | None = None
         self._problems: dict[Endpoint, str] = {}
-        self._silent: dict[Endpoint, None] = {}
-        """Members that did not answer at all, until one does: to ask them again may cost a second."""
+        self._silent: dict[Endpoint, float] = {}
+        """Until when, by the loop's clock, a member is asked last: to ask it may cost a second."""
 
     def ask(self, effect: Ask) -> None:
         """Send a question; Answered follows in any case."""
@@ -269,11 +274,12 @@ class Gateway:
         if self._problems.get(endpoint) != reason:
             self._problems[endpoint] = reason
             _logger.warning("etcd at %s port %d: %s", *endpoint, reason)
+        now = asyncio.get_running_loop().time()
         if is_silent:
-            self._silent[endpoint] = None
+            self._silent[endpoint] = now + SILENT_USEC / USEC_PER_SEC
         if self._endpoints[0] == endpoint:
             self._endpoints.append(self._endpoints.pop(0))
-        self._endpoints.sort(key=lambda one: one in self._silent)
+        self._endpoints.sort(key=lambda one: now < self._silent.get(one, now))
         if is_silent or self._endpoints[0] != endpoint:
             self._hang_up(endpoint)
 
