@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import itertools
 import json
+import random
 import socket
 import subprocess
 import time
@@ -18,6 +19,8 @@ from synod.net.gateway import Endpoint
 
 LOOPBACK = "127.0.0.1"
 START_SEC = 20.0
+PORTS = range(20_000, 32_768)
+"""Below those that the kernel hands out: nobody gets a member's port while that member is down."""
 
 
 class Certificates:
@@ -47,8 +50,9 @@ class Servers:
     def __init__(self, directory: Path, count: int, certificates: Certificates | None = None) -> None:
         self.directory = directory
         self.certificates = certificates
-        self.endpoints = [Endpoint(LOOPBACK, port) for port in free_ports(count)]
-        self._peers = [f"http://{LOOPBACK}:{port}" for port in free_ports(count)]
+        ports = _free_ports()
+        self.endpoints = [Endpoint(LOOPBACK, next(ports)) for _ in range(count)]
+        self._peers = [f"http://{LOOPBACK}:{next(ports)}" for _ in range(count)]
         self._processes: list[subprocess.Popen[bytes] | None] = [None] * count
 
     def start(self, number: int) -> None:
@@ -132,9 +136,12 @@ def running(directory: Path, count: int, certificates: Certificates | None = Non
             servers.kill(number)
 
 
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind((LOOPBACK, 0))
-        return [one.getsockname()[1] for one in sockets]
+def _free_ports() -> Iterator[int]:
+    """Yield ports that nobody has now, none twice."""
+    for port in random.SystemRandom().sample(PORTS, 100):
+        with socket.socket() as probe:
+            try:
+                probe.bind((LOOPBACK, port))
+            except OSError:
+                continue
+        yield port
