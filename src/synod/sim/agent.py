@@ -128,7 +128,8 @@ class Agent:
         self.step(events.DevicesLoaded(targets=tuple(self.machine.devices)))
         self.step(events.Tick())
         self._gossip(gossip.Tick())
-        self._later(self._dice.between(1, 30) * USEC_PER_MSEC, self.bus.load_specs)
+        span = self.machine.files.reading_usec
+        self._later(self._dice.between(1, 30) * USEC_PER_MSEC, lambda: self.bus.begin(span))
         self._later(REFRESH_USEC, self.bus.keep_watch)
 
     def end(self, *, is_silent: bool) -> list[Waiter]:

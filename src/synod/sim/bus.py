@@ -70,13 +70,36 @@ class Bus:
         self._told: dict[UnitName, LocalUnit | None] = {}
         """What was said last of each unit; None: whatever it is, it is news."""
         self._watched: dict[UnitName, None] = {}
+        self._is_reading = False
 
     # News
+
+    def begin(self, span: int) -> None:
+        """Read everything for the first time, within ``span``: the fuse, the annotations, their units."""
+        self._is_reading = span > 0
+        if not self._is_reading:
+            self.load_specs()
+            return
+        self._watch({FUSE: None})
+        self._later(span // 2, lambda: self._watch(self._wanted()))
+        self._later(span, self._end_reading)
+
+    def _watch(self, units: dict[UnitName, None]) -> None:
+        self._watched = units
+        for unit in units:
+            self.read(unit)
+
+    def _end_reading(self) -> None:
+        self._is_reading = False
+        self.connected()
 
     def load_specs(self) -> None:
         """Read the annotations and the units, as at the start and after every daemon-reload."""
         if self._host.is_reexecuting:
             return  # connected() follows
+        if self._is_reading:
+            self._watch(self._watched)
+            return
         self._watched = self._wanted()
         names = dict.fromkeys((*self._host.services.loaded(), *self._charges, *self._told))
         units = [self._look(unit) for unit in names if unit in self._watched]

@@ -147,6 +147,8 @@ class UnitFiles:
     plain: dict[UnitName, None] = field(default_factory=dict)
     """Units that have a file whether they are annotated or not."""
     masked: dict[UnitName, None] = field(default_factory=dict)
+    reading_usec: int = 0
+    """How much longer than usual a new agent reads them: for a thousand it takes ten seconds."""
     _loaded: dict[UnitName, UnitFile] = field(default_factory=dict)
     _reverse: dict[UnitName, "Reverse"] | None = None
 

@@ -222,6 +222,13 @@ def draw_devices(dice: Dice, world: World) -> None:
                 machine.devices[target] = dice.pick(("works", "works", "works", "fails", "hangs"))
 
 
+def draw_readings(dice: Dice, world: World) -> None:
+    """Let the new agents of some clusters be members long before they know their units."""
+    if dice.chance(0.1):
+        for machine in world.machines.values():
+            machine.files.reading_usec = dice.pick((0, 300, 1000, 3000, 8000)) * USEC_PER_MSEC
+
+
 def make_storm(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeNode = Node) -> Storm:
     """Draw a world and a schedule, of which only some deeds are ``kept``."""
     dice = Dice("storm", seed)
@@ -240,6 +247,7 @@ def make_storm(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeN
         machine.news_usec = dice.pick((2, 2, 2, 2, 20, 200)) * USEC_PER_MSEC
         machine.growth_bytes_min = growth
     draw_devices(dice, world)
+    draw_readings(dice.fork("reading"), world)
     if dice.chance(0.5):
         for machine in world.machines.values():
             machine.drift(world.clock, dice.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX))
