@@ -155,6 +155,9 @@ class Surroundings:
         That takes PID 1 some ms for each of them, so there should be somebody to feed with it.
         """
         await self._reread.wait()
+        # A fuse that the last agent has left burning does not wait until a thousand annotations are read.
+        self._watched[FUSE] = None
+        self.manager.watch(FUSE)
         while True:
             self._reread.clear()
             try:
