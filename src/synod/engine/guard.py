@@ -92,7 +92,7 @@ class Guard:
         self._lease.begin()
         self._tell()
         is_holding = self._holder.is_holding
-        if desk.are_units_read:
+        if desk.are_units_read or desk.state.nodes[desk.me].state not in BOUND:
             self._mind_the_fuse(is_holding=is_holding)
         if self._lease.is_fresh != self._has_file:
             self._has_file = self._lease.is_fresh

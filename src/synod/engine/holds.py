@@ -147,9 +147,13 @@ class Holds:
     def tick(self) -> None:
         """Let go of what could not be committed in time."""
         for client, (request, until, is_ours) in list(self._early.items()):
-            if until <= self._desk.now:
+            if until > self._desk.now:
+                continue
+            if self._desk.are_units_read or self._desk.yields(request.unit):
                 del self._early[client]
                 self._judge_stop(client, request, is_ours=is_ours)
+            else:  # what depends on it here is not known yet; PID 1 limits the wait
+                self._early[client] = (request, Usec(self._desk.now + COMMIT_USEC), is_ours)
         self._let_go([client for client, (_, until) in self._asking.items() if until <= self._desk.now])
 
     def _let_go(self, clients: list[int]) -> None:

@@ -41,8 +41,8 @@ class Mirrors:
         return Usec(min(self._idle_since.values()) + LINGER_USEC) if self._idle_since else None
 
     def look(self, provider: UnitName) -> None:
-        """Bring the mirrors of one provider in line."""
-        if not self._desk.is_settled or provider in self._busy:
+        """Bring the mirrors of one provider in line, once it is known who needs them here."""
+        if not self._desk.is_settled or not self._desk.are_units_read or provider in self._busy:
             return
         users = self._users(provider)
         is_up = self._readiness.is_up(provider) and not self._is_barred(provider)

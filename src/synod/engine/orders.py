@@ -62,7 +62,7 @@ class Orders:
 
     def give(self, client: int, unit: UnitName, verb: str) -> bool:
         """Send an order to every node that runs the unit; return whether there is one."""
-        holders = self._readiness.holders(unit)
+        holders = self._readiness.runners(unit)
         if not holders:
             return False
         self._count += 1
@@ -82,7 +82,7 @@ class Orders:
                 if name not in with_it:
                     with_it[name] = None
                     queue.append(name)
-        orders = [(node, name) for name in queue[1:] for node in self._readiness.holders(name)]
+        orders = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]
         if not orders:
             self._desk.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
@@ -102,7 +102,8 @@ class Orders:
         """Carry out an order, once however often it arrives."""
         if order.verb not in VERBS or (peer, order.order) in self._taken.values():
             return
-        if order.unit not in self._desk.specs:
+        is_unread = not self._desk.are_units_read and self._desk.me in self._desk.row(order.unit).reports
+        if order.unit not in self._desk.specs and not is_unread:
             self._answer(peer, order.order, "no such annotated unit")
         else:
             if order.verb == WITH:

@@ -56,6 +56,17 @@ class Readiness:
             found += self._mute(unit)
         return tuple(sorted(found))
 
+    def runners(self, unit: UnitName) -> tuple[NodeName, ...]:
+        """List the nodes to which an order for the unit goes; of who has not spoken yet the log tells."""
+        desk = self._desk
+        spoken = (*self._voices, *([desk.me] if desk.are_units_read else []))
+        presumed = [
+            name
+            for name, active in desk.row(unit).observed.items()
+            if active == "active" and name not in spoken and desk.state.nodes[name].state is NodeState.ONLINE
+        ]
+        return tuple(sorted({*self.holders(unit), *presumed}))
+
     def _mute(self, unit: UnitName) -> list[NodeName]:
         """List the nodes that have the unit by the log, and have said nothing since this agent began."""
         row, nodes = self._desk.row(unit), self._desk.state.nodes

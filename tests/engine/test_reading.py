@@ -1,0 +1,81 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A new agent is a member again long before it has read a thousand annotations; nobody is to notice."""
+
+import pytest
+from scenario import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
+
+from synod.engine.requests import RestartUnits
+from synod.sim.world import World
+
+READING_USEC = 30 * SEC
+"""Longer than a fuse burns, a mirror lingers, and an agent may take to stop."""
+
+
+def running(key: str = "requires", home: str = "b") -> World:
+    """Return a cluster in which db runs on a, and web, which names it by this key."""
+    world = cluster(on("db", "a"), on("web", home, after="db", **{key: "db"}))
+    systemctl(world, "a", "start", "db")
+    systemctl(world, home, "start", "web")
+    world.run(SEC)
+    return world
+
+
+def kill_agents(world: World, nodes: str) -> None:
+    """Go on until the next ones are members."""
+    for node in nodes:
+        world[node].files.reading_usec = READING_USEC
+        world[node].kill_agent()
+    world.run(3 * SEC)
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+@pytest.mark.parametrize("nodes", ["a", "b", "ab"])
+def test_nothing_stops(key: str, nodes: str) -> None:
+    world = running(key)
+    order = Order(world)
+    kill_agents(world, nodes)
+    world.run(READING_USEC)
+    assert order.lines == []
+    assert (world["a"].boots, world["b"].boots) == (1, 1)
+
+
+def test_a_node_that_is_cut_off_meanwhile_is_reset_before_others_take_over() -> None:
+    world = cluster(spec("db"))
+    systemctl(world, "a", "start", "db")
+    home = where(world, "db")
+    kill_agents(world, home)
+    world.network.isolate(lambda name: name == home, tuple(world.machines))
+    becomes(world, lambda: where(world, "db") not in ("", home), "db is taken over", 10 * SEC)
+
+
+def test_an_agent_that_is_stopped_meanwhile_puts_out_the_fuse() -> None:
+    world = running()
+    kill_agents(world, "a")
+    world["a"].stop_agent()
+    world.run(READING_USEC)
+    assert (world["a"].agent, world["a"].boots, where(world, "db")) == (None, 1, "a")
+
+
+@pytest.mark.parametrize("home", "ab")
+def test_a_dependant_comes_back_with_its_provider(home: str) -> None:
+    world = running(home=home)
+    kill_agents(world, home)
+    assert systemctl(world, "a", "restart", "db").status == 0
+    world.run(READING_USEC)
+    assert (where(world, "web"), world[home].services.runs(u("web"))) == (home, 2)
+
+
+@pytest.mark.parametrize("asked", "abc", ids=["a-new-peer", "its-own-node", "an-old-peer"])
+def test_a_restart_is_carried_out(asked: str) -> None:
+    world = running()
+    kill_agents(world, "ab")
+    assert synodctl(world, asked, RestartUnits(unit=u("web"))).status == 0
+    assert world["b"].services.runs(u("web")) == 2
+
+
+@pytest.mark.parametrize("nodes", ["b", "ab"])
+def test_a_reload_is_passed_on(nodes: str) -> None:
+    world = running("reload_propagated_from")
+    kill_agents(world, nodes)
+    systemctl(world, "a", "reload", "db")
+    becomes(world, lambda: world["b"].services.reloads(u("web")) == 1, "web is reloaded")
