@@ -2,6 +2,7 @@
 """The life of nodes and units: power, boots, placement, leaving, packages, other types of units."""
 
 import shutil
+import subprocess
 import time
 from collections.abc import Iterator
 
@@ -401,6 +402,24 @@ def test_of_two_nodes_the_second_does_not_vote(booted: Cluster) -> None:
     booted.ok("node5", "synodctl", "leave")
     booted.ok("node4", "synodctl", "leave")
     assert booted.ask("node4", "status")[0] == booted.ask("node5", "status")[0] == 6
+
+
+@ONE_RELEASE
+def test_a_join_behind_a_firewall_says_that_the_log_has_not_come(booted: Cluster) -> None:
+    def nft(rules: str) -> None:
+        subprocess.run(["nsenter", f"-t{booted.lab.pid('node5')}", "-n", "nft", rules], check=True)
+
+    token = booted.ok("node4", "synodctl", "init", "--name", "two", "--address", "10.77.0.4").split()[-1]
+    nft("table inet wall { chain calls { type filter hook input priority 0; tcp dport 8470 drop; }; }")
+    try:
+        joined = booted.run("node5", "synodctl", "join", "node4", "--token", token)
+    finally:
+        nft("delete table inet wall")
+    booted.wait(lambda: booted.states("node5").get("node5") == "online", "the log has come")
+    booted.ok("node5", "synodctl", "leave")
+    booted.ok("node4", "synodctl", "leave")
+    assert joined.returncode == 0
+    assert "has not got the cluster's log yet" in joined.stderr
 
 
 # Templates and other types

@@ -10,6 +10,7 @@ import os
 import sys
 from typing import Final, NoReturn
 
+from synod.agent.advice import FOUNDER_NOTE, UNHEARD_NOTE, note_of_join
 from synod.agent.answers import Answers
 from synod.agent.bystander import Bystander
 from synod.agent.clock import boot_id
@@ -36,7 +37,6 @@ from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import Settings
 from synod.engine.events import BootOver, Event
 from synod.engine.requests import FoundCluster, KeepToken
-from synod.model.command import RoleWish
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
 from synod.net.tokens import hash_secret, new_token, parse_token
@@ -50,18 +50,8 @@ from synod.systemd.paths import Paths
 
 PORT_DEFAULT: Final = 8470
 """What a join command need not say."""
-PAIR: Final = 2
-FOUNDER_NOTE: Final = (
-    "Failover needs three nodes, or two and a third with --role witness, or two with fence devices for "
-    "each other: two alone cannot tell a lost node from a broken link."
-)
-WITNESS_NOTE: Final = "This witness votes as soon as there are two nodes to decide between."
-PAIR_NOTE: Final = (
-    "Two nodes are no failover pair: only one has a vote, and without it the other takes nothing over. "
-    "A third node, or one with --role witness, or a fence device on each for the other (synod.fence(5)) "
-    "makes either of them expendable."
-)
-"""Two nodes cannot take over from each other without a witness or a device (safety rule 7.4)."""
+CATCH_UP_SEC: Final = 10.0
+"""How long a join waits for the log, of which the next command will ask: several elections."""
 RETRY_SEC: Final = 1.0
 """Between questions to a PID 1 that does not answer."""
 
@@ -307,9 +297,8 @@ class Daemon:
                 await self._undo()
                 raise
             await self._surroundings.manager.daemon_reload()
-            note = ""
-            if len(membership.members) == PAIR:
-                note = WITNESS_NOTE if role == RoleWish.WITNESS else PAIR_NOTE
+            has_log = await self.require_member().catch_up(CATCH_UP_SEC)
+            note = note_of_join(membership, role) if has_log else UNHEARD_NOTE
             return {"cluster": membership.cluster, "already": False, "note": note}
 
     def _check_same_cluster(self, token: str) -> None:

@@ -2,6 +2,7 @@
 """One running membership: the node, its log, its streams and its host, put together and taken apart."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 from dataclasses import replace
@@ -67,13 +68,13 @@ class RunningMember:
     ) -> None:
         """Put it together; what ``log`` says comes by way of feed()."""
         self.membership = membership
-        self._files = files
+        self._files, self._gate_files = files, gate_files
         self._clients = clients
         self._count, self._rows_seen = 0, 0
         self._surroundings = surroundings
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
+        self._registered = asyncio.Event()
         identity = load_identity(files.keys)
-        self._gate_files = gate_files
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
         self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
@@ -150,10 +151,18 @@ class RunningMember:
     def feed(self, event: Event) -> None:
         """Let the node digest an event."""
         self._host.feed(event)
+        if self.node.desk.is_registered:
+            self._registered.set()
         rows = self.node.state.rows
         if len(rows) != self._rows_seen:  # rows are never removed
             self._rows_seen = len(rows)
             self._surroundings.mention(rows)
+
+    async def catch_up(self, seconds: float) -> bool:
+        """Wait until this node has the log up to its own registration; return whether it has by then."""
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._registered.wait(), seconds)
+        return self._registered.is_set()
 
     async def require_ready_to_move(self) -> str:
         """Return where the log can move now; raise RefusedError with the first reason why it cannot."""
