@@ -110,6 +110,8 @@ class FakeSystemd:
     properties: dict[str, Any] = field(default_factory=lambda: {"FinishTimestampMonotonic": Variant("t", 1)})
     connection: Connection | None = None
     last_job: int = 0
+    owners: dict[str, str] = field(default_factory=dict)
+    """Who asked for the last job of each unit."""
 
     async def connect(self) -> None:
         self.connection = Connection(self.address, needs_unix_fds=False)
@@ -204,7 +206,7 @@ class FakeSystemd:
             return self.refuse(message, NAME + ".NoSuchUnit", f"Unit {name} not found.")
         if self.units[name].load == "masked":
             return self.refuse(message, NAME + ".UnitMasked", f"Unit {name} is masked.")
-        number = self.enqueue(name, job_type)
+        number, self.owners[name] = self.enqueue(name, job_type), message.sender
         if self.removes_first:
             self.finish(name)
         elif not self.units[name].is_slow:

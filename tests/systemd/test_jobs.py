@@ -59,7 +59,7 @@ async def test_a_full_lane_waits_and_the_urgent_one_does_not():
     jobs = Jobs(outstanding_max=1)
     first = asyncio.ensure_future(jobs.run(asking("/job/1")))
     second = asyncio.ensure_future(jobs.run(asking("/job/2")))
-    urgent = asyncio.ensure_future(jobs.run(asking("/job/3"), urgent=True))
+    urgent = asyncio.ensure_future(jobs.run(asking("/job/3"), aside=asking("/job/4")))
     await settle()
     assert jobs.waiting == 2
     jobs.removed("/job/3", result(3))
@@ -68,6 +68,29 @@ async def test_a_full_lane_waits_and_the_urgent_one_does_not():
     await settle()
     jobs.removed("/job/2", result(2))
     assert [(await job).job_id for job in (first, second)] == [1, 2]
+
+
+async def test_urgent_jobs_go_aside_of_their_full_lane_and_keep_their_order():
+    jobs, reply = Jobs(outstanding_max=1), asyncio.Event()
+
+    def run(number, reply=None):
+        ways = (asking(f"/{way}/{number}", reply) for way in ("lane", "aside"))
+        return asyncio.ensure_future(jobs.run(next(ways), aside=next(ways)))
+
+    runs = [run(1), run(2, reply)]
+    await settle()
+    jobs.removed("/lane/1", result(1))
+    await settle()
+    runs.append(run(3))
+    await settle()
+    assert jobs.waiting == 0, "the lane is free, but the third job comes after the second"
+    reply.set()
+    await settle()
+    runs.append(run(4))
+    await settle()
+    for number, path in enumerate(("/aside/2", "/aside/3", "/lane/4"), start=2):
+        jobs.removed(path, result(number))
+    assert [(await job).job_id for job in runs] == [1, 2, 3, 4]
 
 
 async def test_a_caller_that_gives_up_keeps_its_place_until_the_job_is_gone():

@@ -105,6 +105,24 @@ async def test_jobs_queue_beyond_what_pid_1_bears_but_urgent_ones_pass(manager, 
     assert all(result.is_done for result in await asyncio.gather(*starts))
 
 
+async def test_a_stop_for_which_hundreds_wait_does_not_wait_for_them(manager, systemd, bus, eventually):
+    """Their holds wait for a dependant. PID 1 has a match rule for each job whose caller is on the bus."""
+    names = [f"provider{number}.service" for number in range(JOBS_OUTSTANDING_MAX + 20)]
+    for name in names:
+        systemd.add(name, is_slow=True)
+    systemd.add("dependant.service")
+    stops = [asyncio.ensure_future(manager.stop_unit(name, urgent=True)) for name in names]
+    await eventually(lambda: systemd.count("StopUnit") >= JOBS_OUTSTANDING_MAX)
+    assert (await manager.stop_unit("dependant.service", urgent=True)).is_done
+    assert list(systemd.owners) == [*names, "dependant.service"]
+    present = [name for name in names if await bus.name_owner(systemd.owners[name])]
+    assert present == names[:JOBS_OUTSTANDING_MAX]
+    for name in names:
+        systemd.finish(name)
+        await manager.ping()
+    assert all(result.is_done for result in await asyncio.gather(*stops))
+
+
 async def test_a_start_that_is_not_answered_is_unknown(manager, systemd):
     systemd.add("db.service")
     systemd.silent.add("StartUnit")
@@ -297,6 +315,25 @@ async def test_a_look_loads_no_unit_that_was_forgotten(manager, systemd, recorde
     await recorder.saw("unit", "db.service", "inactive", "dead")
     assert (systemd.count("ListUnitsByNames"), systemd.count("GetAll")) == before
     assert manager.last_state("db.service").control_group == "/system.slice/db.service"
+
+
+async def test_nor_does_the_first_look_at_a_unit_whose_files_were_read(manager, systemd, recorder):
+    """To forget it again PID 1 goes through all units of its slice."""
+    unit = systemd.add("db.service")
+    await manager.unit_files("db.service")
+    unit.is_forgotten = True
+    manager.watch("db.service")
+    await recorder.saw("unit", "db.service", "inactive", "dead")
+    assert systemd.count("ListUnitsByNames") == 0
+
+
+@pytest.mark.parametrize("unit", ["db.service", "synod-hold@db.service.service"])
+async def test_a_stop_is_followed_without_a_search_of_the_unit_directories(manager, systemd, recorder, unit):
+    systemd.add(unit, active="deactivating", sub="stop")
+    before = systemd.count("GetAll")
+    manager.watch(unit)
+    await recorder.saw("unit", unit, "deactivating", "stop")
+    assert systemd.count("GetAll") == before
 
 
 async def test_the_group_of_a_unit_that_stopped_is_not_forgotten(manager, systemd, recorder):

@@ -8,10 +8,10 @@ what the generator has not gated yet is not in force yet.
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from synod.agent.doorman import Doorman
 from synod.agent.jobs import JobRunner
@@ -37,12 +37,13 @@ from synod.systemd.unitstate import UnitState
 KNOW_SEC: Final = 3.0
 """How long a question about an unknown instance may be held up; without its annotation it is refused."""
 TOGETHER: Final = 8
-"""Units whose files PID 1 is asked for at the same time; somebody's start waits for no more than these."""
+"""Units that PID 1 is asked about at the same time; somebody's start waits for no more than these."""
 LINT_SEC: Final = 1.0
 """How long annotations stand before they are checked: reloads come in rows."""
 MENTION_ROUNDS_MAX: Final = 8
 """Instances that name instances that name instances: a template may name itself without end."""
 
+_ReadT = TypeVar("_ReadT")
 _logger = logging.getLogger(__name__)
 
 
@@ -196,12 +197,11 @@ class Surroundings:
         """Read all annotations, and those of the instances that they name."""
         found: dict[UnitName, UnitSpec | None] = {}
         host = replace(host_below(Path("/")), defaults=self._defaults)
+        loaded = {row.unit for row in await self.manager.list_units(["*"]) if row.load_state == "loaded"}
         for _ in range(MENTION_ROUNDS_MAX):
             new = [unit for unit in await self._annotated() if unit not in found]
-            for start in range(0, len(new), TOGETHER):
-                some = new[start : start + TOGETHER]
-                specs = await asyncio.gather(*(self._spec(unit, host) for unit in some))
-                found |= zip(some, specs, strict=True)
+            specs = await _read_each(new, lambda unit: self._spec(unit, host, is_loaded=unit in loaded))
+            found |= zip(new, specs, strict=True)
             named = (name for unit in new if (spec := found[unit]) is not None for name in spec.summoned)
             self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
             if not new:
@@ -217,8 +217,9 @@ class Surroundings:
         mentioned = [unit for unit in self._mentioned if _template_of(unit) in templates]
         return list(dict.fromkeys([*(name for name in names if "@." not in name), *loaded, *mentioned]))
 
-    async def _spec(self, unit: UnitName, host: Host) -> UnitSpec | None:
-        files = [Path(path) for path in await self.manager.unit_files(unit)]
+    async def _spec(self, unit: UnitName, host: Host, *, is_loaded: bool) -> UnitSpec | None:
+        read = self.manager.loaded_files if is_loaded else self.manager.unit_files
+        files = [Path(path) for path in await read(unit)]
         if not files:
             return None
         loaded = parse_unit(files[0], files[1:], unit=unit, host=host)
@@ -265,9 +266,16 @@ class Surroundings:
         """Read every watched unit that PID 1 has loaded; the others are inactive."""
         listed = [row.unit for row in await self.manager.list_units(["*"]) if row.unit in self._watched]
         # A grant ends with a unit that was seen to be down, not with one that was not seen.
-        read = [await self.jobs.read(unit) for unit in dict.fromkeys([*listed, *self._charges])]
+        read = await _read_each(list(dict.fromkeys([*listed, *self._charges])), self.jobs.read)
         # What changed since its own read has been reported: told now, the read would be old news.
         return tuple(map(self.jobs.latest, read))
+
+
+async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable[_ReadT]]) -> list[_ReadT]:
+    found: list[_ReadT] = []
+    for start in range(0, len(units), TOGETHER):
+        found += await asyncio.gather(*map(read, units[start : start + TOGETHER]))
+    return found
 
 
 def _template_of(unit: UnitName) -> str:

@@ -14,7 +14,8 @@ Source: D-Bus Specification, "Message Protocol"; dbus-daemon(1), "limit".
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, Final, NoReturn, Protocol
 
@@ -46,6 +47,7 @@ DAEMON_NAME: Final = "org.freedesktop.DBus"
 DAEMON_PATH: Final = "/org/freedesktop/DBus"
 PROPERTIES: Final = "org.freedesktop.DBus.Properties"
 
+_CONNECT_ERRORS: Final = (OSError, AuthError, InvalidAddressError, EOFError)
 _ERROR: Final = "org.freedesktop.DBus.Error."
 _UNKNOWN_OUTCOME: Final = frozenset(
     _ERROR + name for name in ("NoReply", "Timeout", "TimedOut", "Disconnected")
@@ -167,7 +169,7 @@ class Bus:
                 await self._live()
                 pause = RETRY_USEC_MIN
                 _logger.warning("The message bus closed the connection, reconnecting")
-            except (SynodError, OSError, AuthError, InvalidAddressError, EOFError) as error:
+            except (SynodError, *_CONNECT_ERRORS) as error:
                 _logger.warning(
                     "Cannot use the message bus, retrying in %s: %s",
                     format_span(pause),
@@ -176,8 +178,30 @@ class Bus:
             await asyncio.sleep(pause / USEC_PER_SEC)
             pause = min(Usec(2 * pause), RETRY_USEC_MAX)
 
+    @asynccontextmanager
+    async def passing(self) -> AsyncIterator["Bus"]:
+        """Lend another connection, with a name of its own, for some calls; raises NotConnectedError."""
+        other = Bus(address=self._address, timeout_usec=self._timeout_usec)
+        async with AsyncExitStack() as stack:
+            try:
+                await stack.enter_async_context(other._open())
+            except _CONNECT_ERRORS as error:
+                raise NotConnectedError(f"no second connection to the message bus: {error}") from error
+            yield other
+
     async def _live(self) -> None:
         """Connect, bring everyone in step, and return or raise when the connection ends."""
+        async with self._open() as ended:
+            for rule in self._matches:
+                await self._call_daemon("AddMatch", rule)
+            for listener in self._listeners:
+                await listener.resync()
+            self._connected.set()
+            await asyncio.wait((ended,))
+
+    @asynccontextmanager
+    async def _open(self) -> AsyncIterator[asyncio.Future[None]]:
+        """Have a connection; yield what is done when it has ended."""
         connection = Connection(self._address, needs_unix_fds=self._needs_unix_fds)
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_USEC / USEC_PER_SEC):
@@ -187,12 +211,7 @@ class Bus:
             ended.add_done_callback(lambda _: self._drop(connection))
             ended.add_done_callback(_observe)
             self._connection = connection
-            for rule in self._matches:
-                await self._call_daemon("AddMatch", rule)
-            for listener in self._listeners:
-                await listener.resync()
-            self._connected.set()
-            await asyncio.wait((ended,))
+            yield ended
         finally:
             self._drop(connection)
             connection.close()

@@ -18,6 +18,9 @@ JOBS_OUTSTANDING_MAX: Final = 200
 """Per lane. systemd 252 adds a match rule for each job of a bus client and loses its bus at the 513th; two
 lanes of 200 stay below (400 were fine)."""
 
+Enqueue = Callable[[], Awaitable[str]]
+"""A call that makes a job, and returns its path."""
+
 
 class JobMissedError(IndefiniteError):
     """A job was there and is not any more; how it ended nobody saw."""
@@ -47,21 +50,37 @@ class Jobs:
         self._waiting: dict[str, asyncio.Future[JobResult]] = {}
         self._early: dict[str, JobResult] = {}
         self._asking = 0
+        self._turn = asyncio.Lock()
+        self._aside = 0
+        """Jobs that wait for their turn beside the lane; later ones do not pass them."""
 
     @property
     def waiting(self) -> int:
         """Number of jobs that are waited for."""
         return len(self._waiting)
 
-    async def run(self, enqueue: Callable[[], Awaitable[str]], *, urgent: bool = False) -> JobResult:
-        """Enqueue a job by a call that returns its path, and wait for its end.
+    async def run(self, enqueue: Enqueue, *, aside: Enqueue | None = None) -> JobResult:
+        """Enqueue a job, and wait for its end.
 
-        Urgent jobs have a lane of their own, because ordinary ones may wait for them in PID 1: a full lane
-        would otherwise be a deadlock. Raises what the call raises, and IndefiniteError when the job is lost
-        from view.
+        A job for which others may wait in PID 1 must never wait for their places. It has a lane of its own,
+        and for when that is full ``aside``: a way to enqueue it that leaves no match rule behind. Raises
+        what the call raises, and IndefiniteError when the job is lost from view.
         """
-        lane = self._lanes[urgent]
+        lane = self._lanes[aside is not None]
+        if aside is not None and (lane.locked() or self._aside):
+            return await self._follow(lambda: self._in_turn(aside), lambda: None)
         await lane.acquire()
+        return await self._follow(enqueue, lane.release)
+
+    async def _in_turn(self, enqueue: Enqueue) -> str:
+        self._aside += 1
+        try:
+            async with self._turn:
+                return await enqueue()
+        finally:
+            self._aside -= 1
+
+    async def _follow(self, enqueue: Enqueue, release: Callable[[], None]) -> JobResult:
         self._asking += 1
         ended: asyncio.Future[JobResult] | None = None
         try:
@@ -73,13 +92,13 @@ class Jobs:
             shared = self._waiting.get(path)
             if shared is None:
                 shared = ended = self._waiting[path] = asyncio.get_running_loop().create_future()
-                ended.add_done_callback(lambda future: _release(lane, future))
+                ended.add_done_callback(lambda future: _release(release, future))
         finally:
             self._asking -= 1
             if self._asking == 0:
                 self._early.clear()
             if ended is None:
-                lane.release()
+                release()
         # Shielded: PID 1 may have merged the jobs of two callers, and one of them may give up.
         return await asyncio.shield(shared)
 
@@ -98,7 +117,7 @@ class Jobs:
             self._waiting.pop(path).set_exception(JobMissedError(reason))
 
 
-def _release(lane: asyncio.Semaphore, future: "asyncio.Future[JobResult]") -> None:
-    lane.release()
+def _release(release: Callable[[], None], future: "asyncio.Future[JobResult]") -> None:
+    release()
     if not future.cancelled():
         future.exception()

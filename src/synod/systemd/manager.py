@@ -68,6 +68,8 @@ class Manager:
         self._jobs = Jobs()
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
+        self._proper: set[UnitName] = set()
+        """Units that were seen to load from a file of their own name: they need not be loaded for that."""
         self._owner = ""
         self._recheck = asyncio.Event()
         self._needs_resync = False
@@ -87,7 +89,7 @@ class Manager:
         """Start a unit and wait for the job.
 
         At most 200 jobs are waited for at a time; an ``urgent`` one, which others wait for in PID 1 (a
-        mirror, a barrier's stop), does not queue behind them. Raises as Bus.call() does, NoSuchUnitError
+        mirror, a barrier's stop), waits for no job's end. Raises as Bus.call() does, NoSuchUnitError
         included; IndefiniteError when the job's end was missed. A job has no time limit but the unit's own.
         """
         return await self._run_job("StartUnit", unit, mode, urgent=urgent)
@@ -110,7 +112,12 @@ class Manager:
         async def enqueue() -> str:
             return str((await self._call(member, "ss", unit, mode)).body[0])
 
-        return await self._jobs.run(enqueue, urgent=urgent)
+        async def aside() -> str:
+            await self.ping()  # what was asked for before has arrived
+            async with self._bus.passing() as bus:  # PID 1 drops its match rule when the caller is gone
+                return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
+
+        return await self._jobs.run(enqueue, aside=aside if urgent else None)
 
     async def reset_failed(self, unit: UnitName) -> None:
         """Forget a failure and the start counter; NoSuchUnitError when the unit is not loaded."""
@@ -161,10 +168,16 @@ class Manager:
                 return ()  # there is none, it is masked, or has a bad setting
             raise
         try:
-            fragment = await self._property(path, UNIT, "FragmentPath")
-            return (fragment, *await self._property(path, UNIT, "DropInPaths")) if fragment else ()
+            return await self.loaded_files(unit)
         finally:
             await self.unref_unit(unit)
+
+    async def loaded_files(self, unit: UnitName) -> tuple[str, ...]:
+        """Return the same of a unit that is loaded; after a reference PID 1 would look for garbage."""
+        fragment = await self._property(path_of(unit), UNIT, "FragmentPath")
+        if fragment.endswith(f"/{unit}"):
+            self._proper.add(unit)
+        return (fragment, *await self._property(path_of(unit), UNIT, "DropInPaths")) if fragment else ()
 
     async def fresh_state(self, unit: UnitName) -> UnitState:
         """Return the state of a unit, as unit_state() does; of a watched one in order with its reports."""
@@ -227,6 +240,7 @@ class Manager:
     def unwatch(self, unit: UnitName) -> None:
         """Undo watch()."""
         self._watches.remove(unit)
+        self._proper.discard(unit)
 
     def last_state(self, unit: UnitName) -> UnitState | None:
         """Return what was reported last of a watched unit, or None."""
@@ -241,16 +255,17 @@ class Manager:
         last = self._watches.last(unit)
         group = last.control_group if last is not None else ""
         # Else the first read follows an alias; and what was masked may not be any more.
-        is_known = unit.startswith(_TEMPLATES) if last is None else last.load_state == "loaded"
+        is_proper = unit.startswith(_TEMPLATES) or unit in self._proper
+        is_known = is_proper if last is None else last.load_state == "loaded"
         if is_known and not self._watches.is_loaded(unit) and not await self._is_loaded(unit):
             return brief_state(last.unit if last is not None else unit, control_group=group)
         row = await self._rows.read(unit)
         if row.active_state == "inactive" and (last is not None or row.job_id == 0):
             return row.state(group)
-        if row.is_running:
+        if row.is_running or row.active_state == "deactivating":
             group = await self._control_group(row.unit)
             # One that has ended meanwhile may have left processes in a group that is not known yet.
-            if group or row.sub_state in _WITHOUT_PROCESSES:
+            if group or row.sub_state in _WITHOUT_PROCESSES or unit.startswith(_TEMPLATES):
                 return row.state(group)
         state = await self.unit_state(unit)
         if state.active_state == "inactive" and state.job_id == 0:
@@ -276,9 +291,10 @@ class Manager:
         return True
 
     async def _call(
-        self, member: str, signature: str, *body: Any, timeout_usec: Usec | None = None
-    ) -> Reply:
-        return await self._bus.call(
+        self, member: str, signature: str, *body: Any, timeout_usec: Usec | None = None,
+        bus: Bus | None = None,
+    ) -> Reply:  # fmt: skip
+        return await (bus or self._bus).call(
             destination=NAME,
             path=PATH,
             interface=MANAGER,
