@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a start costs the engine for each provider must not grow with their number, nor an entry."""
+"""What a start or a stop costs the engine for each provider does not grow with their number, nor entries."""
 
 import cProfile
+from collections import Counter
 
-from scenario import SEC, cluster, node_of, spec, systemctl
+from scenario import SEC, behave, cluster, node_of, on, spec, systemctl, u
 
+from synod.engine.barriers import Barriers
 from synod.engine.readiness import Readiness
 from synod.model.pieces import PIECE_UNITS
+from synod.planner.board import Board
+from synod.planner.plan import decide
 
 
 def questions_for_each(width: int) -> float:
@@ -24,6 +28,30 @@ def questions_for_each(width: int) -> float:
 def test_four_times_the_providers_cost_little_more_for_each() -> None:
     few, many = questions_for_each(15), questions_for_each(60)
     assert many < 1.5 * few
+
+
+def stop_many(width: int) -> Counter[object]:
+    """Stop all providers of a unit that is slow to go, and count the calls of each function."""
+    names = [f"part{number}" for number in range(width)]
+    parts = " ".join(names)
+    world = cluster(*(on(name, "b") for name in names), on("whole", "a", requires=parts, after=parts))
+    behave(world, "whole", stop_usec=SEC)
+    systemctl(world, "a", "start", "whole")
+    with cProfile.Profile() as calls:
+        for call in [world.systemctl("b", "stop", u(name)) for name in names]:
+            assert world.wait(call).status == 0
+    return Counter({one.code: one.callcount for one in calls.getstats()})
+
+
+def test_a_barrier_costs_no_more_when_many_wait() -> None:
+    few, many = (stop_many(width)[Barriers._audience.__code__] / width for width in (10, 40))
+    assert many < 1.5 * few
+
+
+def test_a_stop_does_not_have_the_planner_look_at_all_that_runs() -> None:
+    calls = stop_many(5)
+    assert calls[decide.__code__] > 0
+    assert calls[Board.__init__.__code__] == 0
 
 
 def test_many_annotations_reach_the_log_in_pieces() -> None:

@@ -45,6 +45,7 @@ class _Own:
     begun: Usec
     is_restart: bool = False
     done: dict[NodeName, None] = field(default_factory=dict)
+    missing: list[NodeName] = field(default_factory=list)
     repeat_at: Usec = NOW
     is_answered: bool = False
 
@@ -244,7 +245,8 @@ class Barriers:
     def _progress(self, own: _Own) -> None:
         # Whether other instances carry the dependants is decided where those run: there the barriers of two
         # instances that stop at once come one after the other.
-        if not own.is_answered and not self._missing(own):
+        own.missing = [] if own.is_answered else self._missing(own)
+        if not own.is_answered and not own.missing:
             own.is_answered = True
             if own.client == NOBODY:
                 self._desk.touch([own.unit])
@@ -411,7 +413,8 @@ class Barriers:
 
     def recheck(self) -> None:
         """Look again at what is unanswered: the log may say that no answer comes, or that nobody waits."""
-        for own in list(self._own.values()):
+        heard = {self._desk.me, *self._desk.connected}  # these will answer; and hundreds may wait for them
+        for own in [own for own in self._own.values() if own.missing and heard.isdisjoint(own.missing)]:
             self._progress(own)
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:

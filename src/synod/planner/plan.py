@@ -28,7 +28,7 @@ from synod.model.state import ClusterState
 from synod.model.tickets import lack
 from synod.model.unit import UP_STATES
 from synod.planner.board import Board, followers, importance, in_turn
-from synod.planner.constraints import has_left, is_heard, liking, makes_room
+from synod.planner.constraints import Placed, has_left, is_heard, liking, makes_room
 from synod.planner.score import Table
 from synod.planner.space import sized, waiting
 
@@ -148,13 +148,27 @@ class _Draft:
         self._later: dict[UnitName, None] = {}
         """Those that wait until a more important one has found its place."""
         self._leaving: dict[tuple[UnitName, int], None] = {}
-        self._placed: dict[UnitName, tuple[NodeName, ...]] = {
-            unit: tuple(grant.node for grant in row.grants.values())
-            for unit, row in state.rows.items()
-            if row.grants
-        }
-        self._board = Board(state, self._placed)
-        self._waiting = waiting(self._board.sized)
+        self._set_up: Board | None = None
+        self._rows_waiting: list[Row] | None = None
+
+    @property
+    def _board(self) -> Board:
+        """Set up at its first use: that takes a look at every unit, and most plans place nothing."""
+        if self._set_up is None:
+            rows = [row for row in self._state.rows.values() if row.grants]
+            placed = {row.unit: tuple(grant.node for grant in row.grants.values()) for row in rows}
+            self._set_up = Board(self._state, placed)
+        return self._set_up
+
+    @property
+    def _placed(self) -> Placed:
+        return self._board.placed
+
+    @property
+    def _waiting(self) -> list[Row]:
+        if self._rows_waiting is None:
+            self._rows_waiting = waiting(self._board.sized)
+        return self._rows_waiting
 
     def consider(self, unit: UnitName) -> None:
         row = self._state.rows.get(unit)
