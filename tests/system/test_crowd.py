@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A start that keeps PID 1 and the agent busy for seconds; in a lab of its own, for its size."""
+"""What keeps PID 1 and the agent busy for seconds, in a lab of its own; ``make faults-crowd`` has more."""
 
 import os
+import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,24 +18,43 @@ WIDTH = 120
 UNIT = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n[X-Synod]\nNodes={node}\n"
 LATE = {"synod-gate@whole.service.service.d/late.conf": "[Service]\nExecStartPre=/bin/sleep 0.2\n"}
 """Awaits ask before their gate, as they now and then do on a busy machine."""
+SLOW = "/run/synod/generated/slow.service"
+"""As a FIFO it keeps an agent at its reading for as long as a thousand annotations would."""
+FUSE_SEC = 6.0
 
 
-def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing() -> None:
-    parts = {f"part{number}.service": UNIT.format(node=NODES[number % 3]) for number in range(WIDTH)}
-    here, names = UNIT.format(node="node1"), " ".join(parts)
+@pytest.fixture(scope="module", name="cluster")
+def own_cluster() -> Iterator[Cluster]:
     with Lab(f"{LABS}c{os.getpid()}") as lab:
         lab.up(nodes=len(NODES), release="bookworm", deb=deb())
         cluster = Cluster(lab)
         join_all(cluster)
-        for node in NODES:
-            for name, text in parts.items():
-                Path(f"/proc/{lab.pid(node)}/root/etc/systemd/system/{name}").write_text(text)
-        cluster.place(LATE, ("node1",))
-        cluster.place({"whole.service": f"{here}Requires={names}\nAfter={names}\n", "other.service": here})
-        cluster.ok("node1", "systemctl", "start", "other.service")
-        before = cluster.invocation("node1", "other.service")
-        cluster.ok("node1", "systemctl", "start", "whole.service")
-        assert cluster.active("whole.service") == ["node1"]
-        assert cluster.invocation("node1", "other.service") == before
-        assert len({grant["epoch"] for name in parts for grant in cluster.show(name)["grants"]}) == 1
-        assert cluster.states() == dict.fromkeys(NODES, "online")
+        yield cluster
+
+
+def test_a_new_agent_feeds_the_fuse_before_it_has_read_its_annotations(cluster: Cluster) -> None:
+    cluster.place({"kept.service": UNIT.format(node="node2")})
+    cluster.ok("node2", "systemctl", "start", "kept.service")
+    before = cluster.invocation("node2", "kept.service")
+    cluster.ok("node2", "sh", "-c", f"mkfifo {SLOW} && systemctl kill --signal=KILL synod.service")
+    time.sleep(FUSE_SEC)
+    assert cluster.lab.is_on("node2")
+    cluster.ok("node2", "sh", "-c", f"rm {SLOW} 3>{SLOW}")  # which would hang if nobody were reading
+    assert cluster.invocation("node2", "kept.service") == before
+
+
+def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing(cluster: Cluster) -> None:
+    parts = {f"part{number}.service": UNIT.format(node=NODES[number % 3]) for number in range(WIDTH)}
+    here, names = UNIT.format(node="node1"), " ".join(parts)
+    for node in NODES:
+        for name, text in parts.items():
+            Path(f"/proc/{cluster.lab.pid(node)}/root/etc/systemd/system/{name}").write_text(text)
+    cluster.place(LATE, ("node1",))
+    cluster.place({"whole.service": f"{here}Requires={names}\nAfter={names}\n", "other.service": here})
+    cluster.ok("node1", "systemctl", "start", "other.service")
+    before = cluster.invocation("node1", "other.service")
+    cluster.ok("node1", "systemctl", "start", "whole.service")
+    assert cluster.active("whole.service") == ["node1"]
+    assert cluster.invocation("node1", "other.service") == before
+    assert len({grant["epoch"] for name in parts for grant in cluster.show(name)["grants"]}) == 1
+    assert cluster.states() == dict.fromkeys(NODES, "online")
