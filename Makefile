@@ -14,7 +14,7 @@ HOST_PACKAGES := \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
-.PHONY: help demo check check-fast soak deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-log faults-phases clean
+.PHONY: help demo check check-fast soak deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases clean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -69,6 +69,10 @@ conformance: host deb ## every dependency and event on one node and across three
 FAULTS := 104
 faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (25 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
+
+UNITS := 1000
+faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (5 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
 
 LOG_FAULTS := 85
 faults-log: host ## LOG_FAULTS recorded faults under the log alone, embedded and in etcd, with clients that are judged (16 minutes)
