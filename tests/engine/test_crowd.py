@@ -27,7 +27,7 @@ def questions_for_each(width: int) -> float:
 
 def test_four_times_the_providers_cost_little_more_for_each() -> None:
     few, many = questions_for_each(15), questions_for_each(60)
-    assert many < 1.5 * few
+    assert many < 1.2 * few
 
 
 def stop_many(width: int) -> Counter[object]:
@@ -45,7 +45,7 @@ def stop_many(width: int) -> Counter[object]:
 
 def test_a_barrier_costs_no_more_when_many_wait() -> None:
     few, many = (stop_many(width)[Barriers._audience.__code__] / width for width in (10, 40))
-    assert many < 1.5 * few
+    assert many < 1.2 * few
 
 
 def test_a_stop_does_not_have_the_planner_look_at_all_that_runs() -> None:

@@ -73,11 +73,9 @@ class Judge:
             return False
         if not is_running and (self._awaits_company(unit) or self._rival(unit) is not None):
             return False
-        barriers = self._barriers
 
         def serves(name: UnitName) -> bool:
-            is_going = barriers.is_raised(name) or barriers.is_served(name)
-            return not is_going and self._readiness.serves(name, spec, is_sure=not is_running)
+            return self._serves(name, spec, is_sure=not is_running)
 
         needed, missed = spec.needed, self._missed.pop(unit, NO_UNIT)
         for name in (missed, *needed) if missed in needed else needed:
@@ -87,6 +85,18 @@ class Judge:
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
         return not self.pending(unit)
+
+    def _serves(self, name: UnitName, spec: UnitSpec | None, *, is_sure: bool) -> bool:
+        is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
+        return not is_going and self._readiness.serves(name, spec, is_sure=is_sure)
+
+    def matters(self, provider: UnitName, unit: UnitName) -> bool:
+        """Whether news of a provider is reason to look at a unit, and so at its hundreds of others.
+
+        One that serves closes no gate; and behind the open gate of a grant nothing is waited for.
+        """
+        is_open = bool(self._desk.gates.get(unit))
+        return not is_open or not self._serves(provider, self._desk.spec(unit), is_sure=True)
 
     def _is_over(self, name: UnitName, spec: UnitSpec) -> bool:
         """Whether a provider has done its work for a unit that needs that, and not that it is active."""
