@@ -40,6 +40,7 @@ class Duty:
         self._unplanned: dict[UnitName, None] = {}
         self._is_planning = False
         self._check_at: Usec | None = None
+        """None while there is nothing to look after, until the next entry."""
         self._expiry = Expiry(desk, proposals)
 
     @property
@@ -59,6 +60,8 @@ class Duty:
         """Note what an applied entry touched."""
         if not self.is_leading:
             return
+        if self._check_at is None:
+            self._check_at = Usec(self._desk.now + CHECK_USEC)
         self._unplanned |= dict.fromkeys(self._desk.state.rows if change.nodes else change.units)
 
     def plan(self) -> None:
@@ -84,9 +87,14 @@ class Duty:
         """Look at members and silences when it is time."""
         if not self.is_leading or self._check_at is None or self._check_at > self._desk.now:
             return
-        self._check_at = Usec(self._desk.now + CHECK_USEC)
         self._expiry.look()
         self._match_members(voters, learners, lag)
+        is_calm = self._expiry.is_idle and self._are_members_matched(voters, learners)
+        self._check_at = None if is_calm else Usec(self._desk.now + CHECK_USEC)
+
+    def _are_members_matched(self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...]) -> bool:
+        present = {name for name, node in self._desk.state.nodes.items() if node.state is not NodeState.LEFT}
+        return not voters or ({*voters, *learners} == present and {*voters} == {*self.electorate(voters)})
 
     def _match_members(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]

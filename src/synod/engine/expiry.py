@@ -34,6 +34,11 @@ class Expiry:
         self._looked_at = -1
         """Up to which entry of the log all units were looked at: only an entry gives reason to."""
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no time was running at the last look."""
+        return not self._since
+
     def look(self) -> None:
         """Say what is due."""
         state, now = self._desk.state, self._desk.now

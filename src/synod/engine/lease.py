@@ -8,6 +8,9 @@ age is never too small, whatever the network delays; clocks only have to run at 
 The leader's side: a node's lease can be no younger than the leader's last answer to it. A new leader takes
 every lease for renewed when one of its voters last confirmed another leader: no predecessor was confirmed by
 a majority after that, so no later request renewed a lease.
+
+A confirmation is a message to every node and back. So that all leases share one, each answer says when to
+ask next: just before the leader renews its own. No node asks later for that than it would have.
 """
 
 from collections.abc import Callable
@@ -22,7 +25,10 @@ from synod.model.command import NodeState
 
 OPEN_MAX: Final = 16
 """Requests whose answers are awaited; older ones could renew nothing any more."""
-
+AHEAD_USEC: Final = Usec(10 * USEC_PER_MSEC)
+"""How long before the leader's own renewal the others ask: a round trip and a late timer. A request waits
+for that renewal twice as long at the most; any other gets a confirmation at once.
+"""
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 RENEW_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -72,6 +78,7 @@ class Lease:
         self._base: Usec | None = None
         self._sent: dict[int, Usec] = {}
         self._renew_at: Usec | None = None
+        self._is_hurried = False
         self._begun_at: Usec | None = None
         self._counted_from: Usec | None = None
         """While this node leads: no lease was renewed by an earlier leader for a later request."""
@@ -134,7 +141,7 @@ class Lease:
     def hurry(self) -> None:
         """Renew at once."""
         if self._renew_at is not None:
-            self._renew_at = self._desk.now
+            self._renew_at, self._is_hurried = self._desk.now, True
 
     def forgo(self) -> None:
         """Renew no more: this node cannot learn what is decided (safety rule 3.6), or is to be reset."""
@@ -155,8 +162,11 @@ class Lease:
     def tick(self) -> None:
         """Ask for a renewal when it is time."""
         if self._renew_at is not None and self._renew_at <= self._desk.now:
-            self._renew_at = Usec(self._desk.now + self.timing.renew)
+            # A leader sets the pace; its confirmation takes the place of the heartbeat that is about due.
+            lead = AHEAD_USEC if self._counted_from is not None else 0
+            self._renew_at = Usec(self._desk.now + self.timing.renew - lead)
             self._ask()
+            self._is_hurried = False
 
     def _ask(self) -> None:
         self._nonce += 1
@@ -165,8 +175,9 @@ class Lease:
             del self._sent[next(iter(self._sent))]
         if self._counted_from is not None:
             self.hear_request(self._desk.me, LeaseRequest(nonce=self._nonce))
+            self._ask_for_confirmation()  # for those who have waited, also if this node gets no answer
         elif self.leader is not None:
-            self._desk.send(self.leader, LeaseRequest(nonce=self._nonce))
+            self._desk.send(self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_hurried))
 
     def hear_reply(self, message: LeaseReply) -> bool:
         """Take an answer; return whether it renewed the lease."""
@@ -176,6 +187,8 @@ class Lease:
         if self._base is not None and sent <= self._base:
             return False
         self._base = sent
+        if message.again_usec > 0:
+            self._renew_at = sooner(self._renew_at, Usec(self._desk.now + message.again_usec))
         return True
 
     # The leases of the others, while this node leads
@@ -186,7 +199,9 @@ class Lease:
         if self._counted_from is None or row is None or row.state in (NodeState.LOST, NodeState.FENCED):
             return
         self._asking.append((peer, message.nonce))
-        self._ask_for_confirmation()
+        is_soon = self._renew_at is not None and self._renew_at <= self._desk.now + 2 * AHEAD_USEC
+        if not (message.can_wait and is_soon):
+            self._ask_for_confirmation()
 
     def forget(self, peer: NodeName) -> None:
         """Answer no request of a stream that is gone: the peer's next agent counts its own."""
@@ -210,6 +225,7 @@ class Lease:
             return []
         waiting, self._confirming = self._confirming, []
         own: list[int] = []
+        again = max(self._renew_at - AHEAD_USEC - self._desk.now, 0) if self._renew_at is not None else 0
         for peer, nonce in waiting if is_leading else []:
             row = self._desk.state.nodes.get(peer)
             if row is None or row.state in (NodeState.LOST, NodeState.FENCED):
@@ -218,7 +234,7 @@ class Lease:
             if peer == self._desk.me:
                 own.append(nonce)
             else:
-                self._desk.send(peer, LeaseReply(nonce=nonce))
+                self._desk.send(peer, LeaseReply(nonce=nonce, again_usec=again))
         self._ask_for_confirmation()
         return own
 

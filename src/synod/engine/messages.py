@@ -85,6 +85,8 @@ class LeaseRequest:
     """Ask the leader to confirm that it leads; the lease counts from the moment this was sent."""
 
     nonce: int
+    can_wait: bool = False
+    """Whether it is a renewal in its turn, for which no start waits."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,6 +94,8 @@ class LeaseReply:
     """A majority has followed the sender since the request came."""
 
     nonce: int
+    again_usec: int = 0
+    """In how much time to ask, so as to share the sender's next confirmation; 0: whenever it is due."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

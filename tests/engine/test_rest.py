@@ -1,0 +1,87 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What a cluster costs in which nothing happens."""
+
+from collections import Counter
+
+import pytest
+from scenario import DB, MSEC, SEC, cluster, node_of, on, systemctl
+
+from synod.engine import events
+from synod.engine.desk import Desk
+from synod.engine.effects import Effect, Send
+from synod.engine.lease import RENEW_USEC, Lease, LeaseTiming
+from synod.engine.messages import LeaseRequest
+from synod.model.command import NodeState
+from synod.model.rows import NodeRow
+from synod.sim.machine import Machine
+from synod.sim.world import World
+
+SECONDS = 10
+
+
+def rest(world: World) -> dict[str, float]:
+    """Count what the leader sends to all others and how often its timer rings, in each second."""
+    world.run(5 * SEC)
+    leader, inner, counts = world.leader(), world.step, Counter[str]()
+
+    def step(machine: Machine, event: events.Event) -> tuple[Effect, ...]:
+        effects = inner(machine, event)
+        if machine is leader:
+            counts.update([type(event).__name__])
+            counts.update(type(one.message).__name__ for one in effects if isinstance(one, Send))
+        return effects
+
+    world.step = step  # type: ignore[method-assign]
+    world.run(SECONDS * SEC)
+    return {name: count / SECONDS for name, count in counts.items()}
+
+
+@pytest.mark.parametrize("nodes", ["abc", "abcdefghi"])
+def test_all_leases_share_one_confirmation(nodes: str) -> None:
+    counts, others = rest(cluster(DB, nodes=nodes)), len(nodes) - 1
+    assert counts["LeaseReply"] / others == pytest.approx(2, abs=0.2)
+    assert counts["AppendEntries"] / others == pytest.approx(4, abs=0.2), "as many as heartbeats"
+
+
+def test_a_leader_has_no_timer_but_for_heartbeats_and_leases() -> None:
+    assert rest(cluster(DB))["Tick"] == pytest.approx(4, abs=0.2)
+
+
+def test_no_lease_gets_older_by_waiting_for_the_others() -> None:
+    world = cluster(DB)
+    world.run(SEC)
+    for _ in range(5000):
+        world.run(MSEC)
+        ages = [node_of(world, name).lease.age_at(node_of(world, name).desk.now) for name in "abc"]
+        assert all(age is not None and age < RENEW_USEC + 30 * MSEC for age in ages)
+
+
+def test_a_start_does_not_wait_for_the_leases_of_others() -> None:
+    world = cluster(on("db", "b"))
+    inner, asked = world.step, list[bool]()
+
+    def step(machine: Machine, event: events.Event) -> tuple[Effect, ...]:
+        if isinstance(event, events.Received) and isinstance(event.message, LeaseRequest):
+            asked.append(event.message.can_wait)
+        return inner(machine, event)
+
+    world.run(SEC)
+    world.step = step  # type: ignore[method-assign]
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    assert asked.count(False) == 1, "the one that the new fuse needs"
+
+
+@pytest.mark.parametrize("own", [NodeState.ONLINE, NodeState.LOST])
+@pytest.mark.parametrize("can_wait", [True, False])
+def test_a_request_waits_for_the_leaders_own_and_no_longer(own: NodeState, *, can_wait: bool) -> None:
+    desk, asked = Desk(me="a", boot="1", agent=1, is_booting=False), list[int]()
+    for name, state in (("a", own), ("b", NodeState.ONLINE)):
+        desk.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
+    lease = Lease(desk, LeaseTiming(), asked.append)
+    lease.begin()
+    lease.lead("a", is_leading=True, confirmed_at=desk.now)
+    lease.hear_request("b", LeaseRequest(nonce=1, can_wait=can_wait))
+    assert len(asked) == (not can_wait)
+    lease.tick()
+    assert len(asked) == 1
