@@ -227,7 +227,7 @@ def test_a_dead_node_is_removed_once_it_is_proved_dead(cluster: Cluster) -> None
             cluster.members = NODES
             cluster.wait(lambda: cluster.states()["node4"] == "fenced", "the proof", timeout=15)
             cluster.ok("node1", "synodctl", "remove", "node4")
-            assert "node4" not in cluster.states()
+            assert "node4" not in cluster.states("node1")
             cluster.wait(lambda: cluster.active("seat.service") == ["node3"], "seat runs elsewhere")
             # The machine comes back, and is nobody any more: it starts nothing, and can start afresh.
             cluster.lab.boot("node4")

@@ -126,7 +126,7 @@ def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None
 def test_a_stopped_agent_is_unmanaged_and_its_units_run_on(running: Cluster) -> None:
     before = lives(running)
     running.ok("node2", "systemctl", "stop", "synod.service")
-    assert running.states("node1")["node2"] == "unmanaged"
+    running.wait(lambda: running.states("node1")["node2"] == "unmanaged", "node1 knows of it")
     assert lives(running) == before
     assert running.active("web.service") == ["node2"]
     running.ok("node2", "systemctl", "start", "synod.service")

@@ -101,7 +101,7 @@ def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluste
         assert cluster.run("node1", "synodctl", "status", "-q").returncode == 8
         boot(cluster, "node2", "node3")
         cluster.wait(lambda: cluster.active("early.service") == ["node1"], "early is started")
-        assert cluster.show("early.service")["desired"] == "started"
+        assert cluster.show("early.service", "node1")["desired"] == "started"
         # A boot establishes the wish only where there is none.
         cluster.settle()
         cluster.ok("node3", "synodctl", "stop", "--wait", "early.service")
