@@ -23,10 +23,14 @@ from scenario import (
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import views
+from synod.engine.barriers import Barriers
+from synod.engine.effects import RunJob
 from synod.engine.events import DevicesLoaded
+from synod.engine.exports import Exports
 from synod.engine.requests import Drain, PauseAll, StartUnits, StopUnits
 from synod.model.shares import Share
 from synod.model.spec import UnitSpec
+from synod.model.unit import LocalUnit, hold_of
 from synod.sim.world import World
 
 STUCK = [{"linger_usec": 3600 * SEC}, {"stuck": 1000}]
@@ -309,3 +313,19 @@ def test_what_ran_on_is_stopped_again_for_a_provider_that_goes_down_with_it() ->
     behave(world, "web", stuck=1)
     assert systemctl(world, "a", "stop", "db").status == 0
     assert (where(world, "db"), where(world, "web")) == ("", "")
+
+
+def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> None:
+    """Seed 42415: what had run on after a stop job stayed without one, and was never up for others."""
+    world = cluster(on("db", "a"))
+    systemctl(world, "a", "start", "db")
+    node, db = node_of(world, "a"), u("db")
+    desk = node.desk
+    exports = Exports(desk, node.readiness, Barriers(desk, node.readiness, node.ledger))
+    desk.note(LocalUnit(unit=hold_of(db)))
+    opened, starts = dict(desk.gates), []
+    for gates in (opened, opened, {}, opened):
+        desk.gates = gates
+        exports.look(db)
+        starts.append(sum(isinstance(effect, RunJob) for effect in desk.take()))
+    assert starts == [1, 0, 0, 1]

@@ -34,7 +34,7 @@ class Exports:
             is_coming = desk.is_being_started(unit)  # and the hold with it
             if unit not in self._holds and unit in desk.gates and not is_coming and not desk.is_stopping:
                 self._holds[unit] = desk.run("start", hold_of(unit))
-        elif is_held or not seen.is_up:
+        if is_held or not seen.is_up or unit not in desk.gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
         if seen.is_up and (is_held or unit in desk.defiant):
             self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
