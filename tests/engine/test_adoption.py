@@ -400,6 +400,24 @@ def test_a_copy_counts_that_was_started_where_nobody_hears_of_it() -> None:
     becomes(world, lambda: where(world, "db") in ("a", "b"), "it is started under a grant")
 
 
+def test_a_copy_is_not_forgotten_for_a_report_that_is_older_than_the_limit() -> None:
+    """Seed 34888: that it was down in the middle of a restart got into the log long afterwards."""
+    world = cluster(spec("db", instances=None))
+    systemctl(world, "c", "start", "db")
+    world.run(3 * SEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(2 * SEC)
+    systemctl(world, "c", "stop", "db")
+    world.run(SEC)
+    systemctl(world, "c", "start", "db")
+    limit_while_away(world, "c")
+    assert (where(world, "db"), list(row(world, "db").found)) == ("c", [C])
+    behave(world, "db", stop_usec=2 * SEC)
+    world.network.heal_all()
+    world.run(10 * SEC)  # the checkers see to it that it counts as long as it runs
+    assert C not in row(world, "db").found
+
+
 def test_a_node_that_is_heard_again_says_that_no_copy_runs() -> None:
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)

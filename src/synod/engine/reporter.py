@@ -224,7 +224,8 @@ class Reporter:
         )
         if changed:
             self._is_observing = True
-            self._proposals.put(Observe(node=desk.me, observations=changed), self._observed_settled)
+            report = Observe(node=desk.me, observations=changed, applied=desk.state.applied)
+            self._proposals.put(report, self._observed_settled)
 
     def _observed_settled(self, change: Change | None) -> None:
         """Go on with what has been seen meanwhile, or again with what did not get into the log."""

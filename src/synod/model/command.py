@@ -231,6 +231,8 @@ class Observe:
 
     node: NodeName
     observations: tuple[Observation, ...]
+    applied: int | None = None
+    """Up to which entry the node knew the log then; a report may wait long for a majority."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

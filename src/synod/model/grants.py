@@ -66,7 +66,9 @@ def observe(rows: Mapping[UnitName, Row], wishes: Wishes, command: Observe) -> t
             row.observed[command.node] = observation.active
             if row.spec is not None and not row.spec.is_exclusive and row.is_seen_gone and not was_gone:
                 wishes.took_along(row)  # nobody but an administrator starts it again
-            if observation.active in DOWN_STATES:
+            # Who did not know yet that its copy counts may have started it again since, and reports anew.
+            is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
+            if observation.active in DOWN_STATES and not is_early:
                 row.found.pop(command.node, None)
             # Without a proof of its own: the agent that saw it may be gone before it can give one.
             is_granted = row.grant_on(command.node) is not None
