@@ -71,7 +71,7 @@ faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (25 
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
-faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (5 minutes)
+faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
 
 LOG_FAULTS := 85

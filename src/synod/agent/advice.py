@@ -19,8 +19,8 @@ PAIR_NOTE: Final = (
 )
 """Two nodes cannot take over from each other without a witness or a device (safety rule 7.4)."""
 UNHEARD_NOTE: Final = (
-    "It has not got the cluster's log yet, and runs no unit before. Can the other nodes reach its port? "
-    "Look at: synodctl status"
+    "It has not got the cluster's log yet, and starts no annotated unit until it has. "
+    "Can the other nodes reach its port? Look at: synodctl status"
 )
 
 

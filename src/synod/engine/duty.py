@@ -20,7 +20,7 @@ from synod.model.state import Change
 from synod.planner.plan import concerned, plan
 
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""Between two looks at members and silences; nothing urgent waits for it."""
+"""Between two looks at members and expiries, while one is open; nothing urgent waits for it."""
 VOTERS_AUTOMATIC_MAX: Final = 5
 """Voters that a cluster gives itself: two losses are survived, and commits stay fast."""
 CATCH_UP_ENTRIES: Final = 64
@@ -84,7 +84,7 @@ class Duty:
     def tick(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
     ) -> None:
-        """Look at members and silences when it is time."""
+        """Look at members and expiries when it is time."""
         if not self.is_leading or self._check_at is None or self._check_at > self._desk.now:
             return
         self._expiry.look()
