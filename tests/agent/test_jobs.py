@@ -10,6 +10,8 @@ from synod.agent import jobs
 from synod.agent.jobs import JobRunner, local_unit
 from synod.base.ids import UnitName
 from synod.engine.effects import RunJob
+from synod.engine.events import Event
+from synod.engine.guard import FUSE
 from synod.systemd.bus import NotConnectedError
 from synod.systemd.jobs import JobResult
 from synod.systemd.unitstate import UnitState, unit_state
@@ -56,6 +58,7 @@ class Loader:
 
     def __init__(self) -> None:
         self.said: list[str] = []
+        self.urgent: list[UnitName] = []
         self.is_away = False
         self.is_over = asyncio.Event()
 
@@ -67,6 +70,7 @@ class Loader:
     stop_unit = restart_unit = reload_unit = None
 
     async def start_unit(self, unit: UnitName, *, urgent: bool) -> JobResult:
+        self.urgent += [unit] if urgent else []
         return JobResult(job_id=1, unit=unit, result="done")
 
     async def fresh_state(self, unit: UnitName) -> UnitState:
@@ -97,3 +101,13 @@ async def test_a_unit_that_waits_for_its_turn_is_loaded_until_its_start(
     async with asyncio.timeout(5):
         await loader.is_over.wait()
     assert loader.said == ["load web.service", "forget web.service"]
+
+
+async def test_the_fuse_and_mirrors_pass_other_starts() -> None:
+    loader, events = Loader(), asyncio.Queue[Event]()
+    runner = JobRunner(loader, events.put_nowait)  # type: ignore[arg-type]
+    units = (UnitName("web.service"), FUSE, UnitName("synod-mirror@db.service.target"))
+    for number, unit in enumerate(units):
+        runner.run(RunJob(job=number, verb="start", unit=unit))
+        await asyncio.wait_for(events.get(), 5)
+    assert loader.urgent == list(units[1:])

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from synod.lab.cluster import Lab
+from synod.systemd.jobs import JOBS_OUTSTANDING_MAX
 
 from .conftest import LABS, NODES, Cluster, deb, join_all
 
@@ -58,3 +59,21 @@ def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing(clust
     assert cluster.invocation("node1", "other.service") == before
     assert len({grant["epoch"] for name in parts for grant in cluster.show(name)["grants"]}) == 1
     assert cluster.states() == dict.fromkeys(NODES, "online")
+
+
+def test_hundreds_of_starts_that_take_long_hold_up_no_other(cluster: Cluster) -> None:
+    here = UNIT.format(node="node3")
+    names = [f"long{number}.service" for number in range(JOBS_OUTSTANDING_MAX + 10)]
+    units = {name: here.replace("/bin/true", "/bin/sleep infinity") for name in names}
+    for name, text in units.items():
+        Path(f"/proc/{cluster.lab.pid('node3')}/root/etc/systemd/system/{name}").write_text(text)
+    cluster.place({"all.service": f"{here}Wants={' '.join(names)}\n", "short.service": here}, ("node3",))
+    assert cluster.ask("node3", "start", unit="all.service")[0] == 0
+
+    def are_starting() -> bool:
+        listed = cluster.ok("node3", "systemctl", "list-units", "--no-legend", "--state=activating", "long*")
+        return len(listed.splitlines()) == len(names)
+
+    cluster.wait(are_starting, "all have begun", timeout=60)
+    cluster.ok("node3", "synodctl", "start", "short.service")
+    assert cluster.active("short.service") == ["node3"]

@@ -167,6 +167,14 @@ async def test_a_bus_that_does_not_exist_yet_is_waited_for(daemon):
     await asyncio.wait((running,))
 
 
+async def test_a_second_connection_that_cannot_be_made_is_a_definite_error(bus, systemd, tmp_path):
+    (tmp_path / "bus").unlink()
+    with pytest.raises(NotConnectedError, match="no second connection"):
+        async with bus.passing():
+            pass
+    assert await ask(bus, "Echo", "the first goes on") == "the first goes on"
+
+
 async def test_a_bus_that_closes_during_authentication_does_not_stop_the_loop(tmp_path: Path, eventually):
     accepted = 0
 

@@ -86,41 +86,23 @@ async def test_a_replaced_job_is_canceled(manager, systemd, eventually):
     assert (await stop).is_done
 
 
-async def test_jobs_queue_beyond_what_pid_1_bears_but_urgent_ones_pass(manager, systemd, eventually):
-    names = [f"slow{number}.service" for number in range(JOBS_OUTSTANDING_MAX + 50)]
+@pytest.mark.parametrize(("verb", "urgent"), [("start", False), ("stop", True)])
+async def test_a_job_does_not_wait_for_hundreds_that_are_slow(manager, systemd, bus, verb, urgent):
+    """They may wait for it. PID 1 has a match rule for each job whose caller is on the bus."""
+    run = getattr(manager, f"{verb}_unit")
+    names = [f"slow{number}.service" for number in range(JOBS_OUTSTANDING_MAX + 20)]
     for name in names:
         systemd.add(name, is_slow=True)
-    systemd.add("mirror.target")
-    starts = [asyncio.ensure_future(manager.start_unit(name)) for name in names]
-    await eventually(lambda: systemd.count("StartUnit") == JOBS_OUTSTANDING_MAX)
-    assert (await manager.start_unit("mirror.target", urgent=True)).is_done
-    assert systemd.count("StartUnit") == JOBS_OUTSTANDING_MAX + 1
-    for number, name in enumerate(names[:JOBS_OUTSTANDING_MAX]):
-        systemd.finish(name)
-        if number % 50 == 0:
-            await manager.ping()
-    await eventually(lambda: systemd.count("StartUnit") == len(names) + 1)
-    for name in names[JOBS_OUTSTANDING_MAX:]:
-        systemd.finish(name)
-    assert all(result.is_done for result in await asyncio.gather(*starts))
-
-
-async def test_a_stop_for_which_hundreds_wait_does_not_wait_for_them(manager, systemd, bus, eventually):
-    """Their holds wait for a dependant. PID 1 has a match rule for each job whose caller is on the bus."""
-    names = [f"provider{number}.service" for number in range(JOBS_OUTSTANDING_MAX + 20)]
-    for name in names:
-        systemd.add(name, is_slow=True)
-    systemd.add("dependant.service")
-    stops = [asyncio.ensure_future(manager.stop_unit(name, urgent=True)) for name in names]
-    await eventually(lambda: systemd.count("StopUnit") >= JOBS_OUTSTANDING_MAX)
-    assert (await manager.stop_unit("dependant.service", urgent=True)).is_done
-    assert list(systemd.owners) == [*names, "dependant.service"]
+    systemd.add("quick.service")
+    *slow, quick = [asyncio.ensure_future(run(name, urgent=urgent)) for name in (*names, "quick.service")]
+    assert (await quick).is_done
+    assert list(systemd.owners) == [*names, "quick.service"]
     present = [name for name in names if await bus.name_owner(systemd.owners[name])]
     assert present == names[:JOBS_OUTSTANDING_MAX]
     for name in names:
         systemd.finish(name)
         await manager.ping()
-    assert all(result.is_done for result in await asyncio.gather(*stops))
+    assert all(result.is_done for result in await asyncio.gather(*slow))
 
 
 async def test_a_start_that_is_not_answered_is_unknown(manager, systemd):
@@ -205,6 +187,12 @@ async def test_a_unit_stays_loaded_while_its_files_are_asked_for(manager, system
     calls = [member for member, _ in systemd.calls]
     assert [name for name in calls if name in ("RefUnit", "Get", "UnrefUnit")][-4:] == [
         "RefUnit", "Get", "Get", "UnrefUnit"]  # fmt: skip
+
+
+async def test_a_unit_that_is_loaded_needs_no_reference_for_that(manager, systemd):
+    systemd.add("db.service")
+    assert await manager.loaded_files("db.service") == ("/etc/systemd/system/db.service", "/etc/a.conf")
+    assert systemd.count("RefUnit") == 0
 
 
 async def test_a_unit_without_a_file_is_a_state(manager):

@@ -15,6 +15,7 @@ from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.effects import Look, RunJob
 from synod.engine.events import Event, JobDone, Looked, UnitSeen
+from synod.engine.guard import FUSE
 from synod.model.unit import LocalUnit, subject_of, unclear
 from synod.planner.downtime import Times
 from synod.systemd.bus import NotConnectedError
@@ -32,7 +33,7 @@ PREPARED_SEC: Final = 60.0
 """How long a unit that waits for others stays loaded."""
 PREPARED_MAX: Final = 100
 """How many are kept so: PID 1 has 512 match rules at dbus-daemon, and needs one for each."""
-_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@")
+_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", FUSE)
 
 
 def local_unit(state: UnitState) -> LocalUnit:

@@ -2,13 +2,13 @@
 """Which of the service manager's jobs we wait for, and how they ended.
 
 It pairs the job path that a call returns with the JobRemoved signal that may come before or after that
-reply, and keeps the number of outstanding jobs below what PID 1 can bear. It sends nothing itself. Source:
+reply, and keeps the jobs of one connection below what PID 1 can bear. It sends nothing itself. Source:
 org.freedesktop.systemd1(5), "Signals".
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.errors import IndefiniteError
@@ -42,43 +42,55 @@ class JobResult:
         return self.result == "done"
 
 
+@dataclass(slots=True)
+class _Lane:
+    """Jobs that are enqueued in the order in which they were asked for."""
+
+    room: int
+    """How many more of them the agent's own connection may have."""
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    aside: int = 0
+    """Those that wait for their turn beside the lane; later ones do not pass them."""
+
+    async def in_turn(self, enqueue: Enqueue) -> str:
+        self.aside += 1
+        try:
+            async with self.turn:
+                return await enqueue()
+        finally:
+            self.aside -= 1
+
+    def release(self) -> None:
+        self.room += 1
+
+
 class Jobs:
     """The jobs that somebody waits for."""
 
     def __init__(self, outstanding_max: int = JOBS_OUTSTANDING_MAX) -> None:
-        self._lanes = {urgent: asyncio.Semaphore(outstanding_max) for urgent in (False, True)}
+        self._lanes = {urgent: _Lane(outstanding_max) for urgent in (False, True)}
         self._waiting: dict[str, asyncio.Future[JobResult]] = {}
         self._early: dict[str, JobResult] = {}
         self._asking = 0
-        self._turn = asyncio.Lock()
-        self._aside = 0
-        """Jobs that wait for their turn beside the lane; later ones do not pass them."""
 
     @property
     def waiting(self) -> int:
         """Number of jobs that are waited for."""
         return len(self._waiting)
 
-    async def run(self, enqueue: Enqueue, *, aside: Enqueue | None = None) -> JobResult:
+    async def run(self, enqueue: Enqueue, aside: Enqueue, *, is_urgent: bool = False) -> JobResult:
         """Enqueue a job, and wait for its end.
 
-        A job for which others may wait in PID 1 must never wait for their places. It has a lane of its own,
-        and for when that is full ``aside``: a way to enqueue it that leaves no match rule behind. Raises
-        what the call raises, and IndefiniteError when the job is lost from view.
+        No job waits for the end of another one, which may be slow, or wait for this one in PID 1. When its
+        lane is full it goes by ``aside``, which takes longer and leaves no match rule behind. Urgent jobs
+        have a lane of their own. Raises what the call raises, and IndefiniteError when the job is lost from
+        view.
         """
-        lane = self._lanes[aside is not None]
-        if aside is not None and (lane.locked() or self._aside):
-            return await self._follow(lambda: self._in_turn(aside), lambda: None)
-        await lane.acquire()
+        lane = self._lanes[is_urgent]
+        if lane.aside or not lane.room:
+            return await self._follow(lambda: lane.in_turn(aside), lambda: None)
+        lane.room -= 1
         return await self._follow(enqueue, lane.release)
-
-    async def _in_turn(self, enqueue: Enqueue) -> str:
-        self._aside += 1
-        try:
-            async with self._turn:
-                return await enqueue()
-        finally:
-            self._aside -= 1
 
     async def _follow(self, enqueue: Enqueue, release: Callable[[], None]) -> JobResult:
         self._asking += 1

@@ -88,9 +88,9 @@ class Manager:
     async def start_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> JobResult:
         """Start a unit and wait for the job.
 
-        At most 200 jobs are waited for at a time; an ``urgent`` one, which others wait for in PID 1 (a
-        mirror, a barrier's stop), waits for no job's end. Raises as Bus.call() does, NoSuchUnitError
-        included; IndefiniteError when the job's end was missed. A job has no time limit but the unit's own.
+        Beyond 200 jobs at a time they are enqueued one by one; an ``urgent`` one, which others wait for (a
+        mirror, a stop), passes the rest. Raises as Bus.call() does, NoSuchUnitError included;
+        IndefiniteError when the job's end was missed. A job has no time limit but the unit's own.
         """
         return await self._run_job("StartUnit", unit, mode, urgent=urgent)
 
@@ -117,7 +117,7 @@ class Manager:
             async with self._bus.passing() as bus:  # PID 1 drops its match rule when the caller is gone
                 return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
 
-        return await self._jobs.run(enqueue, aside=aside if urgent else None)
+        return await self._jobs.run(enqueue, aside, is_urgent=urgent)
 
     async def reset_failed(self, unit: UnitName) -> None:
         """Forget a failure and the start counter; NoSuchUnitError when the unit is not loaded."""
