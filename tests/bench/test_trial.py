@@ -1,11 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""When a process is killed, between two looks of a monitor."""
+"""When a process is killed, between two looks of a monitor, and how long a start took."""
+
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bench_failover.trial import next_phase
+from bench_failover.trial import last_start, next_phase
+from synod.base.errors import SynodError
+from witness.copies import Step
 
 
 @pytest.mark.parametrize(("elapsed", "phase", "delay"), [(0.0, 1.0, 1.0), (2.0, 5.0, 3.0), (9.5, 1.0, 1.5),
@@ -21,3 +25,13 @@ def test_it_is_waited_for_less_than_a_cycle(phases, elapsed):
     assert 0 <= delay <= 10.0
     assert ((elapsed + delay - phase) % 10.0) == pytest.approx(0, abs=1e-6) or (
         (elapsed + delay - phase) % 10.0 == pytest.approx(10.0, abs=1e-6))
+
+
+def test_the_latest_start_counts_once_it_is_over():
+    steps = [(1, Step.STARTING), (900_000, Step.ACTIVE), (5_000_000, Step.STARTING)]
+    events = [SimpleNamespace(usec=usec, step=step) for usec, step in steps]
+    rig = SimpleNamespace(system="synod", events=lambda _: events)
+    with pytest.raises(SynodError, match="how long"):
+        last_start(rig, "address.service")
+    events.append(SimpleNamespace(usec=5_060_000, step=Step.ACTIVE))
+    assert last_start(rig, "address.service") == 0.06

@@ -21,6 +21,7 @@ from typing import Final
 
 from bench_failover import chart, trial
 from bench_failover.figures import (
+    ADDRESS_START,
     CRASH,
     FENCED,
     FENCED_ADDRESS,
@@ -32,7 +33,7 @@ from bench_failover.figures import (
     result,
     table,
 )
-from bench_failover.ours import PLAIN_UNIT, Ours
+from bench_failover.ours import ADDRESS_UNIT, PLAIN_UNIT, Ours
 from bench_failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
 from bench_failover.rig import NODES, RELEASE, Rig
 from synod.base.errors import SynodError
@@ -71,6 +72,8 @@ class Bench:
             outage = trial.lose_power(rig, self.replies[rig.system])
             self.figures.add(measure, rig.system, outage.pair)
             self.figures.add(address, rig.system, outage.address)
+            if isinstance(rig, Ours):
+                self.figures.add(ADDRESS_START, rig.system, trial.last_start(rig, ADDRESS_UNIT))
             self.led[rig.system] = self.led.get(rig.system, 0) + outage.led
             self._tell(number, measure, rig.system, outage.pair, "it led" if outage.led else "")
 

@@ -34,9 +34,11 @@ UNFENCED: Final = Measure(name="unfenced", text="power loss -> pair active, no f
 UNFENCED_ADDRESS: Final = Measure(name="unfenced_address", text="    the client misses the address for")
 FENCED: Final = Measure(name="fenced", text="power loss -> pair active, fence device", goal="1.0, max 1.5")
 FENCED_ADDRESS: Final = Measure(name="fenced_address", text="    the client misses the address for")
+ADDRESS_START: Final = Measure(name="address_start", text="start of the address, in these failovers",
+                                goal="below 0.1")
 CRASH: Final = Measure(name="crash", text="db killed -> db active again")
 
-MEASURES: Final = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, CRASH)
+MEASURES: Final = (UNFENCED, UNFENCED_ADDRESS, FENCED, FENCED_ADDRESS, ADDRESS_START, CRASH)
 COMPARED: Final = (FENCED, UNFENCED, CRASH)
 
 

@@ -10,7 +10,7 @@ from synod.lab import fence
 
 PLAIN_UNIT: Final = "plain.service"
 """The same service without annotations: what systemd does by itself."""
-_ADDRESS_UNIT: Final = f"synod-address@{ADDRESS}-{PREFIX_LENGTH}.service"
+ADDRESS_UNIT: Final = f"synod-address@{ADDRESS}-{PREFIX_LENGTH}.service"
 _BESIDE_APP: Final = f"# SPDX-License-Identifier: LGPL-2.1-or-later\n[X-Synod]\nColocateWith={APP}\n"
 _KNOWN_SEC: Final = 20.0
 
@@ -33,11 +33,11 @@ class Ours(Rig):
         self.install_units()
         for node in NODES:
             self.lab.write(node, f"/etc/systemd/system/{PLAIN_UNIT}", unit_file("plain", ""))
-            self.lab.write(node, f"/etc/systemd/system/{_ADDRESS_UNIT}.d/bench.conf", _BESIDE_APP)
+            self.lab.write(node, f"/etc/systemd/system/{ADDRESS_UNIT}.d/bench.conf", _BESIDE_APP)
         self.run_everywhere("systemctl", "daemon-reload")
-        self.wait(lambda: all(self._is_reported(unit) for unit in (DB, APP, _ADDRESS_UNIT)),
+        self.wait(lambda: all(self._is_reported(unit) for unit in (DB, APP, ADDRESS_UNIT)),
                   "every node has reported the units", timeout=_KNOWN_SEC)
-        for unit in (APP, _ADDRESS_UNIT):
+        for unit in (APP, ADDRESS_UNIT):
             self.run(first, "systemctl", "start", unit)
 
     def enable_fencing(self) -> None:

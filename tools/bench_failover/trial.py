@@ -84,6 +84,14 @@ def kill_alone(rig: Rig, node: str, unit: str) -> float:
     return _active_after(rig, unit, begin)
 
 
+def last_start(rig: Rig, unit: str) -> float:
+    """Return the seconds that a unit's latest start took, from PID 1's "Starting" to its "Started"."""
+    last = {event.step: event.usec for event in rig.events((unit,))}
+    if not 0 < last.get(Step.STARTING, 0) < last.get(Step.ACTIVE, 0):
+        raise SynodError(f"{rig.system}: no journal says how long {unit} took to start")
+    return (last[Step.ACTIVE] - last[Step.STARTING]) / 1e6
+
+
 def next_phase(phases: Sequence[float], elapsed: float, interval: float) -> tuple[float, float]:
     """Return which phase comes next, ``elapsed`` seconds after a cycle began, and in how many seconds."""
     delay, phase = min(((phase - elapsed) % interval, phase) for phase in phases)
