@@ -290,7 +290,13 @@ class ClusterState:
 
     def _void(self, node: NodeName, index: int, *, lost_at: int | None = None) -> list[UnitName]:
         units = void(self.rows, node, self.specs, lost_at=lost_at)
-        return units + [name for unit in units for name in ask_again(self.rows, self.rows[unit], index)]
+        return units + [name for unit in units for name in self._ask_again(self.rows[unit], index)]
+
+    def _ask_again(self, row: Row, index: int, *, is_moved: bool = False) -> list[UnitName]:
+        again, wishes = ask_again(self.rows, row, index, is_moved=is_moved), self._wishes(index)
+        wishes.make_way(again)
+        wishes.settle()
+        return [*again, *wishes.touched]
 
     def _devices(self, command: ReportDevices) -> Change:
         row = self.nodes[command.node]
@@ -395,7 +401,7 @@ class ClusterState:
         has_run = command.was_up or (command.ending is not Ending.STOPPED and not command.was_skipped)
         wishes.ended(row, command.ending, has_run=has_run)
         wishes.settle()
-        again = ask_again(self.rows, row, index, is_moved=grant.is_revoked)
+        again = self._ask_again(row, index, is_moved=grant.is_revoked)
         return Change(units=tuple(dict.fromkeys((command.unit, *again, *wishes.touched))))
 
     def _interrupt(self, command: Interruption, index: int) -> Change:

@@ -92,9 +92,13 @@ class Wishes:
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
                 self.touched[name] = None
+        self.make_way(units)
+        return refusal
+
+    def make_way(self, units: Iterable[UnitName]) -> None:
+        """Stop what conflicts with units that are to start."""
         for rival in [rival for name in units for rival in self._rivals(name)]:
             self.stop(rival)
-        return refusal
 
     def stop(self, unit: UnitName, *, is_called_off: bool = False) -> None:
         """Want a unit down, and hold what goes down with it, unless only a start is called off."""
