@@ -20,7 +20,9 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine.requests import MoveTo, SayAttribute, StartUnits
+from synod.engine.events import UnitSeen
+from synod.engine.requests import MoveTo, Place, SayAttribute, StartUnits
+from synod.model.unit import LocalUnit
 from synod.model.wishes import CIRCLES_MAX
 from synod.sim.world import World
 
@@ -179,3 +181,31 @@ def test_a_circle_through_the_end_of_a_command_comes_to_an_end() -> None:
     synodctl(world, "c", StartUnits(unit=u("app"), is_waiting=False))
     world.run(20 * SEC)
     assert runs(world) == CIRCLES_MAX
+
+
+def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> None:
+    """Seed 69110: the grant came before the news of the skip, and what required db started without it."""
+    world = cluster(on("db", "a"), on("other", "a"))
+    systemctl(world, "a", "start", "other")  # the fuse burns: a gate opens at once
+    agent = world["a"].agent
+    assert agent is not None
+    agent.node.desk.is_booting = True
+    agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), job="start")))
+    synodctl(world, "a", Place(unit=u("db"), job="start"))
+    world.run_until(lambda: u("db") in agent.node.desk.gates, "the gate is open")
+    agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), was_skipped=True)))
+    becomes(world, lambda: where(world, "db") == "a", "db runs")
+
+
+def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it() -> None:
+    """Seed 62523: it waited for the end of a rival that nobody had asked to end."""
+    web = on("web", "b", "c", requires="tables", after="tables")
+    world = cluster(on("tables", "a"), web, on("backup", "a", instances=None, conflicts="tables"))
+    behave(world, "tables", is_brief=True)
+    systemctl(world, "b", "start", "web")
+    world.run(SEC)
+    systemctl(world, "a", "start", "backup")
+    assert (where(world, "web"), where(world, "backup")) == ("b", "a")
+    world["b"].shut_down(is_reboot=False)
+    becomes(world, lambda: where(world, "web") == "c", "web runs on c")
+    assert where(world, "backup") == ""

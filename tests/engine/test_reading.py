@@ -4,7 +4,7 @@
 import pytest
 from scenario import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
-from synod.engine.requests import RestartUnits
+from synod.engine.requests import RestartUnits, StartUnits
 from synod.sim.world import World
 
 READING_USEC = 30 * SEC
@@ -79,3 +79,11 @@ def test_a_reload_is_passed_on(nodes: str) -> None:
     kill_agents(world, nodes)
     systemctl(world, "a", "reload", "db")
     becomes(world, lambda: world["b"].services.reloads(u("web")) == 1, "web is reloaded")
+
+
+def test_a_start_for_all_nodes_is_not_lost_on_one_that_reads() -> None:
+    """Seed 70562: the new agent took a word that was later than its own for one that had been seen to."""
+    world = cluster(spec("cache", instances=None))
+    kill_agents(world, "b")
+    synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=False))
+    becomes(world, lambda: where(world, "cache") == "abc", "it runs everywhere", 2 * READING_USEC)

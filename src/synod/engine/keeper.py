@@ -59,7 +59,7 @@ class Keeper:
         """Revision of the last wish carried out, of units without grants."""
         self._asked: dict[int, UnitName] = {}
         """Jobs of units without grants."""
-        self._at_boot: dict[UnitName, None] = {}
+        self._at_boot: dict[UnitName, bool] = {}
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
 
@@ -152,7 +152,8 @@ class Keeper:
     def _course(self, unit: UnitName, epoch: Epoch) -> Course:
         course = self._courses.get(unit)
         if course is None or course.epoch != epoch:
-            course = self._courses[unit] = Course(epoch)
+            # The boot's own start was let past a closed gate, and news of that may be still to come.
+            course = self._courses[unit] = Course(epoch, was_shut=self._at_boot.pop(unit, False))
         return course
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
@@ -293,8 +294,8 @@ class Keeper:
         is_lacking = any(row.lacks.values()) and not row.is_left_alone
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
-        is_news = self._desk.is_fresh or is_lacking or (is_stopped and self._judge.has_rival(unit))
-        handled = self._wishes.get(unit, 0 if is_news else row.revision)
+        is_news = is_lacking or (is_stopped and self._judge.has_rival(unit))
+        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._desk.news_after or 0))
         is_going = is_stopped and row.revision > handled
         is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)
         own = self._desk.specs[unit]
@@ -394,7 +395,7 @@ class Keeper:
 
     def wanted_at_boot(self, unit: UnitName) -> None:
         """Remember that PID 1 wanted a unit before the cluster could answer."""
-        self._at_boot[unit] = None
+        self._at_boot[unit] = True
 
     def forgive(self, unit: UnitName) -> None:
         """Forget a stop that somebody else's later word has overtaken."""
