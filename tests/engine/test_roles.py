@@ -17,7 +17,7 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine.requests import Drain, MoveTo, SayAttribute, StopUnits
+from synod.engine.requests import Drain, MoveTo, SayAttribute, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -179,3 +179,14 @@ def test_a_drain(db: UnitSpec) -> None:
     becomes(world, lambda: where(world, "db-primary") == "c", "the next best is promoted")
     if db is THREE:
         assert order.index("db-primary inactive b") < order.index("db deactivating b")
+
+
+def test_nothing_waits_for_a_role_whose_only_node_has_lost_its_instance() -> None:
+    """Seed 70562: what only comes after it waited for ever."""
+    primary = spec("db-primary", colocate_with="db", requires="db", after="db", nodes="b")
+    world = cluster(EVERYWHERE, primary, spec("report", after="db-primary", nodes="c"))
+    behave(world, "db", "b", failures=1000)
+    synodctl(world, "a", StartUnits(unit=u("db-primary"), is_waiting=False))
+    world.run(SEC)
+    assert systemctl(world, "c", "start", "report").status == 0
+    assert (where(world, "db"), where(world, "db-primary"), where(world, "report")) == ("ac", "", "c")

@@ -221,8 +221,10 @@ class Judge:
         return bool(spec.requires_any) and all(map(will_not_come, spec.requires_any))
 
     def _is_alone(self, unit: UnitName, spec: UnitSpec) -> bool:
-        """Whether a unit that nobody moves is where what it needs is not, and will not be."""
-        if not self._desk.row(unit).is_left_alone:
+        """Whether a unit that nobody moves, or can, is where what it needs is not, and will not be."""
+        row = self._desk.row(unit)
+        is_placed = bool(spec.colocate_with and row.grants)
+        if not row.is_left_alone and not (is_placed and all(self.places.refusals(unit).values())):
             return False
         return any(
             not self._readiness.serves(name, spec)
