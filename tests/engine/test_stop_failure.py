@@ -329,3 +329,38 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
         exports.look(db)
         starts.append(sum(isinstance(effect, RunJob) for effect in desk.take()))
     assert starts == [1, 0, 0, 1]
+
+
+def test_a_dependant_whose_stop_was_cancelled_by_a_start_is_stopped_again() -> None:
+    """Seed 59983: it ran on, and passed for one that goes down by a job of its own."""
+    web = on("web", "a", requires="db", after="db", propagates_stop_to="db", instances=None)
+    world = cluster(on("db", "a"), web)
+    systemctl(world, "a", "start", "web")
+    behave(world, "web", stuck=1, stop_usec=2 * SEC)
+    synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(SEC)
+    world["a"].services.run("cancel", u("web"), lambda _: None)
+    becomes(world, lambda: (where(world, "db"), where(world, "web")) == ("", ""), "both are down")
+
+
+def test_a_shutdown_does_not_wait_for_ever_for_a_later_unit_that_ran_on() -> None:
+    """Seed 68222: db waited for web, which only comes after it, and which nobody stopped again."""
+    world = cluster(on("db", "a"), on("web", "a", wants="db", after="db"))
+    systemctl(world, "a", "start", "web")
+    behave(world, "web", stuck=1, stop_usec=2 * SEC)
+    world.systemctl("a", "stop", u("web"))
+    world.run(SEC)
+    world["a"].shut_down(is_reboot=False)
+    world.run_until(lambda: not world["a"].is_on, "a is off", 60 * SEC)
+
+
+def test_no_mirror_is_started_in_a_shutdown() -> None:
+    """PID 1 refused it, and was asked again at once, for as long as the dependant took to stop."""
+    world = cluster(on("db", "b"), on("web", "a", wants="db"))
+    systemctl(world, "a", "start", "web")
+    behave(world, "web", stop_usec=2 * SEC)
+    lines = list[str]()
+    world.say = lines.append
+    world["a"].shut_down(is_reboot=False)
+    world.run_until(lambda: not world["a"].is_on, "a is off")
+    assert not [line for line in lines if "RunJob" in line and "'start'" in line]

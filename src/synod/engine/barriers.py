@@ -375,11 +375,11 @@ class Barriers:
         for name in units:
             seen = self._desk.seen(name)
             is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
-            has_job = self._is_leading(name, served.unit) and self._own[name].client != NOBODY
-            if has_job or seen.is_unclear:
-                continue
-            is_due = name in falling and not is_stopping and name not in self._desk.defiant
-            if is_due and self._may_stop(name):
+            own = self._own[name] if self._is_leading(name, served.unit) else None
+            has_job = own is not None and own.client != NOBODY and bool(seen.job or not own.is_answered)
+            is_ours = name in falling or self._desk.is_stopping  # then the keeper makes no jobs
+            is_due = is_ours and not is_stopping and not has_job and name not in self._desk.defiant
+            if is_due and not seen.is_unclear and self._may_stop(name):
                 self.paused[name] = served.unit
                 served.jobs[self._desk.stop(name)] = None
 

@@ -58,16 +58,22 @@ class Mirrors:
         if needs_mirror or mirror.is_gone:
             self._idle_since.pop(provider, None)
         if is_sure and needs_mirror:
-            # A unit that is still to be started brings the target along.
-            if mirror.is_gone and not all(self._desk.seen(name).is_gone for name in users):
-                self._run("start", provider, mirror.unit)
-            if bound.is_gone and any(self._binds(name, provider) for name in users):
-                self._run("start", provider, bound.unit)
+            self._bring_up(provider, users)
         elif not is_up and bound.active == "active" and not self._is_barred(provider):
             self._pause_bound(provider)
             self._run("stop", provider, bound.unit)
         elif not needs_mirror and not mirror.is_gone:
             self._linger(provider)
+
+    def _bring_up(self, provider: UnitName, users: list[UnitName]) -> None:
+        desk = self._desk
+        if desk.is_stopping:
+            return  # PID 1 refuses every start, as often as it is asked
+        # A unit that is still to be started brings the target along.
+        if desk.seen(mirror_of(provider)).is_gone and not all(desk.seen(name).is_gone for name in users):
+            self._run("start", provider, mirror_of(provider))
+        if desk.seen(bound_of(provider)).is_gone and any(self._binds(name, provider) for name in users):
+            self._run("start", provider, bound_of(provider))
 
     def stopping(self, provider: UnitName) -> None:
         """Take down a lingering mirror of a provider that stops by a job.
