@@ -149,6 +149,8 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
         return True
     if not row.spec.is_exclusive:
         return not any(is_active(machine, unit) for machine in world.machines.values())
+    if any(_came_late(world, node, row, name) for name in row.spec.needed):
+        return True
     names = (*row.spec.needed, *row.spec.colocate_with)
     # What is stopped for the whole cluster, and was started on another node alone, is not followed there.
     # What is left alone goes nowhere else for the sake of one that somebody has stopped on its node.
@@ -157,6 +159,14 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
         return True
     return any(_hangs(world, node, name, (*seen, unit)) for name in names)
+
+
+def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:
+    """Whether no node had a provider when a unit was asked for: an annotation alone starts nothing."""
+    if not row.is_wanted or node.desk.row(provider).desired is not None:
+        return False
+    then = world.log.replay(row.revision).rows.get(provider)
+    return then is None or then.spec is None
 
 
 def _is_alone(world: World, node: Node, unit: UnitName, provider: UnitName) -> bool:

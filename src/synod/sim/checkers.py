@@ -325,10 +325,10 @@ class LogChecker(Checker):
             self.committed.append(entry)
         image.commit = commit
 
-    def replay(self) -> ClusterState:
-        """Return what the committed entries make, applied from the first one."""
+    def replay(self, last: int | None = None) -> ClusterState:
+        """Return what the committed entries make, applied from the first one, to the ``last`` or all."""
         state, known = ClusterState(), dict[ReqId, None]()
-        for entry in self.committed:
+        for entry in self.committed[:last]:
             if entry.req is not None and entry.req not in known:
                 known[entry.req] = None
                 state.apply(decode_command(entry.payload), entry.index)
