@@ -364,3 +364,17 @@ def test_no_mirror_is_started_in_a_shutdown() -> None:
     world["a"].shut_down(is_reboot=False)
     world.run_until(lambda: not world["a"].is_on, "a is off")
     assert not [line for line in lines if "RunJob" in line and "'start'" in line]
+
+
+def test_what_ran_on_is_up_again_with_a_provider_that_could_not_wait_for_it() -> None:
+    """Seed 90310: the barrier was not repeated any more, and nothing else looked at it."""
+    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
+    systemctl(world, "b", "start", "web")
+    behave(world, "web", stuck=1000)
+    world.systemctl("a", "restart", u("db"))
+    world.run(SEC)
+    world.network.unplug(NodeName("a"), tuple(world.machines))
+    world.run_until(lambda: where(world, "db") == "", "db has gone with the lease")
+    world.network.heal_all()
+    readiness = node_of(world, "c").readiness
+    becomes(world, lambda: readiness.is_up(u("db")) and readiness.is_up(u("web")), "both are up for others")

@@ -317,7 +317,7 @@ class Barriers:
                 self._serve_further(served)
 
     def unit_seen(self) -> None:
-        """Look again whether the dependants are gone."""
+        """Look again whether the dependants are gone, or can stay."""
         for served in list(self._served.values()):
             self._serve_further(served)
 

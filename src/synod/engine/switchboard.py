@@ -103,8 +103,12 @@ class Switchboard:
             case Announce():
                 parts.readiness.hear_announce(peer, message, by=by)
                 parts.barriers.announced(peer)
+                parts.barriers.unit_seen()
+            case Ready(is_up=True):
+                parts.readiness.hear(peer, message)
+                parts.barriers.unit_seen()  # a provider that could not wait for its barrier may be back
             case Ready():
-                if parts.readiness.hear(peer, message) and message.is_stopping and not message.is_up:
+                if parts.readiness.hear(peer, message) and message.is_stopping:
                     parts.mirrors.stopping(message.unit)
             case Barrier():
                 # Before it knows what runs here this node must not say that nothing does; it is asked again.
