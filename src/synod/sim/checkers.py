@@ -219,7 +219,8 @@ class OrderChecker(Checker):
         is_forced = hold.result == "timeout" or hold.active == "deactivating" or not was_held
         if is_forced or any(is_active(other, unit) for other in self._machines.values()):
             return
-        if machine.specs[unit].instances != 1 and self._crashed.get(unit, 0) + NEWS_USEC > self._clock.now:
+        has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
+        if has_others and self._crashed.get(unit, 0) + NEWS_USEC > self._clock.now:
             return  # another instance was to carry the dependants
         for other in self._machines.values():
             for name, spec in other.specs.items():
