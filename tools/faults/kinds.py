@@ -14,6 +14,7 @@ from typing import Final
 from bench_failover.rig import APP, DB, NODES
 from faults.stage import Stage
 from synod.base.errors import SynodError
+from synod.lab import machine
 
 SLOW_SEC: Final = 8
 """A stop that takes longer than a lease."""
@@ -157,8 +158,8 @@ def reboot(stage: Stage, holder: str) -> None:
     """Restart the holder in order."""
     before = stage.lab.pid(holder)
     _shut_down(stage, holder, "reboot")
-    stage.wait(lambda: stage.lab.is_on(holder) and stage.lab.pid(holder) != before, "the holder is on again",
-               timeout=_COMMAND_SEC)
+    stage.wait(lambda: machine.leader(stage.lab.name, holder) not in (None, before),
+               "the holder is on again", timeout=_COMMAND_SEC)
 
 
 def soft_reboot(stage: Stage, holder: str) -> None:
