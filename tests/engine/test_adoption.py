@@ -376,6 +376,7 @@ def test_a_start_that_nobody_has_heard_of_is_not_made_for_the_sake_of_a_limit() 
     world.run(SEC)
     order = Order(world)
     annotate(world, free, "ab")
+    assert synodctl(world, "a", Adopt(unit=u("db"), node=A)).status == 0
     assert synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False)).status == 0
     annotate(world, limited, "ab")
     assert list(row(world, "db").found) == [C]
@@ -607,3 +608,29 @@ def test_a_lost_holder_keeps_its_limit_until_it_is_proved_to_be_off(instances: i
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
     becomes(world, lambda: row(world, "db").spec != one, "the new annotation counts")
     assert not world["c"].services.show(u("db")).is_populated or not world["c"].is_on
+
+
+def half_rolled_out() -> World:
+    """Return a cluster in which c runs the one db, of which a and b allow any number by now."""
+    one = spec("db", prefer="c:10")
+    world = cluster(one)
+    behave(world, "db", stop_usec=8 * SEC)
+    systemctl(world, "c", "start", "db")
+    annotate(world, replace(one, instances=None), "ab")
+    return world
+
+
+def test_a_holder_whose_agent_is_stopped_keeps_its_limit() -> None:
+    """Seed 53561: with its voice went the limit, and a second copy was started."""
+    world = half_rolled_out()
+    world["c"].stop_agent()
+    world.run(10 * SEC)
+    assert where(world, "db") == "c"
+
+
+def test_a_holder_that_goes_down_keeps_its_limit_until_its_copy_is_gone() -> None:
+    world = half_rolled_out()
+    world["c"].shut_down(is_reboot=False)
+    world.run_until(lambda: where(world, "db") not in ("", "c"), "db runs elsewhere")
+    assert not world["c"].is_on or not world["c"].services.show(u("db")).is_populated
+    becomes(world, lambda: where(world, "db") == "ab", "the new annotation counts")

@@ -681,6 +681,7 @@ def test_who_cannot_be_heard_may_have_begun_what_it_was_granted(log: Log) -> Non
     log.add(Plan(revision=log.state.revision, revokes=(), grants=(order,)))
     log.add(SetNode(node=B, state=NodeState.UNMANAGED, boot="b1"))
     log.report(A, UnitSpec(unit=APP, instances=None))
+    log.add(AdoptSpec(unit=APP, node=A))
     assert log.state.rows[APP].grants == {}
     log.report(A, UnitSpec(unit=APP))
     assert list(log.state.rows[APP].found) == [B]

@@ -3,7 +3,7 @@
 
 Law 1: a row has one adopted spec. A new one is adopted when every online node that has the unit reports it,
        or by an administrator's word; until then a node with another one gets no new grant, and the strictest
-       of all reported limits counts. So does that of a lost node with a grant, until it is proved to be off.
+       of all reported limits counts. So does that of a node that is not online, while it has a grant.
 Law 2: an annotation alone starts and stops nothing. A copy that ran when its node first annotated the unit
        is *found*: it counts from the entry that reports it, so that nothing is placed beside it.
 Law 3: found copies are granted in place when no more run than may; else the unit is in conflict: nothing is
@@ -61,16 +61,16 @@ def readopt(row: Row, nodes: Nodes, specs: SpecBook, edges: Edges, index: int) -
     voices = [text for node, text in row.reports.items() if nodes[node].state is NodeState.ONLINE]
     if len(dict.fromkeys(voices)) != 1 or (row.spec is not None and specs.is_same(voices[0], row.spec)):
         return False
-    if _is_limited_by_the_lost(row, specs.get(voices[0]).instances, nodes, specs):
+    if _is_limited_by_the_silent(row, specs.get(voices[0]).instances, nodes, specs):
         return False
     replace(row, voices[0], nodes, specs, edges, index)
     return True
 
 
-def _is_limited_by_the_lost(row: Row, wanted: int | None, nodes: Nodes, specs: SpecBook) -> bool:
-    """Whether a lost node may run a copy, or start one, and knows that fewer than ``wanted`` are allowed."""
-    lost = [grant.node for grant in row.grants.values() if nodes[grant.node].state is NodeState.LOST]
-    limits = [specs.get(row.reports[node]).instances for node in lost if node in row.reports]
+def _is_limited_by_the_silent(row: Row, wanted: int | None, nodes: Nodes, specs: SpecBook) -> bool:
+    """Whether a node that is not online may run a copy, and knows that fewer than ``wanted`` are allowed."""
+    silent = [grant.node for grant in row.grants.values() if nodes[grant.node].state in _SILENT]
+    limits = [specs.get(row.reports[node]).instances for node in silent if node in row.reports]
     return any(most is not None and (wanted is None or most < wanted) for most in limits)
 
 

@@ -299,8 +299,7 @@ class ClusterState:
         return [*again, *wishes.touched]
 
     def _devices(self, command: ReportDevices) -> Change:
-        row = self.nodes[command.node]
-        row.fences = command.targets
+        self.nodes[command.node].fences = command.targets
         return Change(nodes=(command.node,))
 
     # Specs
@@ -402,6 +401,7 @@ class ClusterState:
         wishes.ended(row, command.ending, has_run=has_run)
         wishes.settle()
         again = self._ask_again(row, index, is_moved=grant.is_revoked)
+        self._readopt(row, index)  # the grant of a node that is going may have kept the old annotation
         return Change(units=tuple(dict.fromkeys((command.unit, *again, *wishes.touched))))
 
     def _interrupt(self, command: Interruption, index: int) -> Change:
