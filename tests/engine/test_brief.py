@@ -197,7 +197,8 @@ def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> No
     becomes(world, lambda: where(world, "db") == "a", "db runs")
 
 
-def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it() -> None:
+@pytest.mark.parametrize("is_orderly", [True, False])
+def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it(*, is_orderly: bool) -> None:
     """Seed 62523: it waited for the end of a rival that nobody had asked to end."""
     web = on("web", "b", "c", requires="tables", after="tables")
     world = cluster(on("tables", "a"), web, on("backup", "a", instances=None, conflicts="tables"))
@@ -206,6 +207,11 @@ def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it()
     world.run(SEC)
     systemctl(world, "a", "start", "backup")
     assert (where(world, "web"), where(world, "backup")) == ("b", "a")
-    world["b"].shut_down(is_reboot=False)
-    becomes(world, lambda: where(world, "web") == "c", "web runs on c")
+    if is_orderly:
+        world["b"].shut_down(is_reboot=False)
+    else:
+        world["b"].power_cut()
+        world["b"].power_on()
+    homes = ("c",) if is_orderly else ("b", "c")
+    becomes(world, lambda: where(world, "web") in homes, "web runs again")
     assert where(world, "backup") == ""

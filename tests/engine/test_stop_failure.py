@@ -378,3 +378,20 @@ def test_what_ran_on_is_up_again_with_a_provider_that_could_not_wait_for_it() ->
     world.network.heal_all()
     readiness = node_of(world, "c").readiness
     becomes(world, lambda: readiness.is_up(u("db")) and readiness.is_up(u("web")), "both are up for others")
+
+
+def test_what_ran_on_is_up_again_when_its_node_has_missed_the_provider_s_return() -> None:
+    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db", instances=None))
+    systemctl(world, "b", "start", "web")
+    behave(world, "web", stuck=1000)
+    world.systemctl("a", "restart", u("db"))
+    world.run(SEC)
+    for name in "ab":
+        world.network.unplug(NodeName(name), tuple(world.machines))
+    world.run_until(lambda: where(world, "db") == "", "db has gone with the lease")
+    world.network.heal_all()
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    becomes(world, lambda: where(world, "db") == "a", "db is back")
+    world.run(15 * SEC)
+    world.network.heal_all()
+    becomes(world, lambda: node_of(world, "c").readiness.is_up(u("web")), "web is up for others")
