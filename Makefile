@@ -67,7 +67,7 @@ conformance: host deb ## every dependency and event on one node and across three
 	@PYTHONPATH=src:tools $(PYTHON) -B -m conformance --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/conformance
 
 FAULTS := 104
-faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (25 minutes)
+faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
