@@ -172,7 +172,7 @@ class Clients:
     def _ask_at_boot(self, client: int, request: Place | Want) -> None:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
         if isinstance(request, Place):
-            self._keeper.wanted_at_boot(request.unit)
+            self._keeper.everywhere.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
         self._reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
 

@@ -14,15 +14,17 @@ from synod.base.messages import MessageId
 from synod.engine.barriers import Barriers
 from synod.engine.course import Course
 from synod.engine.desk import EPOCH_NONE, Desk
-from synod.engine.effects import Prepare, WriteGrant
+from synod.engine.effects import Prepare
+from synod.engine.everywhere import Everywhere
 from synod.engine.exports import Exports
+from synod.engine.gates import Gates
 from synod.engine.proposals import Proposals
 from synod.engine.strays import Strays
 from synod.engine.turns import Turns
 from synod.engine.verdict import Judge
 from synod.model import adoption
 from synod.model.command import Desired, Ending, Release
-from synod.model.rows import Grant, barred
+from synod.model.rows import Grant
 from synod.model.unit import DOWN_JOBS, LocalUnit, hold_of
 
 PRIORITY_WARNING: Final = 4
@@ -51,15 +53,8 @@ class Keeper:
         self._strays = strays
         self._turns = turns
         self._courses = {unit: Course(epoch, was_tried=True) for unit, epoch in tried.items()}
-        self._open = desk.gates
-        self._open.update(tried)
-        self._sources: dict[UnitName, str] = {}
-        """What the open gates say of the node from which a unit comes: a later start must not look there."""
-        self._wishes: dict[UnitName, int] = {}
-        """Revision of the last wish carried out, of units without grants."""
-        self._asked: dict[int, UnitName] = {}
-        """Jobs of units without grants."""
-        self._at_boot: dict[UnitName, bool] = {}
+        self._gates = Gates(desk, tried)
+        self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
 
@@ -71,7 +66,7 @@ class Keeper:
         elif spec.is_exclusive:
             self._look_exclusive(unit)
         else:
-            self._look_everywhere(unit)
+            self.everywhere.look(unit)
         self._exports.look(unit)
 
     def _part(self, unit: UnitName) -> None:
@@ -82,7 +77,7 @@ class Keeper:
         desk = self._desk
         if not desk.are_units_read:
             return
-        self._close(unit)
+        self._gates.close(unit)
         grant = desk.grant(unit)
         if grant is None:
             self._courses.pop(unit, None)
@@ -100,7 +95,7 @@ class Keeper:
     def _look_exclusive(self, unit: UnitName) -> None:
         grant, seen = self._desk.grant(unit), self._desk.seen(unit)
         if grant is None:
-            self._close(unit)
+            self._gates.close(unit)
             self._courses.pop(unit, None)
             self._strays.look(unit, seen)
             return
@@ -118,7 +113,7 @@ class Keeper:
         elif not seen.is_gone or course.job is not None:
             self._accompany(unit, grant, course, seen)
         elif seen.load == "masked":
-            self._close(unit)  # its annotation is gone at the next reading, and the grant goes with it
+            self._gates.close(unit)  # its annotation is gone at the next reading, and the grant goes with it
         elif course.was_tried or course.failure:
             self._ended(unit, course, seen)
         elif flaw := self._flaw(unit):
@@ -126,7 +121,7 @@ class Keeper:
         elif self._judge.may_start(unit) and self._turns.is_free(unit, grant):
             self._start(unit, grant, course)
         else:
-            self._close(unit)
+            self._gates.close(unit)
             self._prepare(unit, course)
 
     def _end_turn(self, unit: UnitName, grant: Grant, course: Course, seen: LocalUnit) -> None:
@@ -153,7 +148,7 @@ class Keeper:
         course = self._courses.get(unit)
         if course is None or course.epoch != epoch:
             # The boot's own start was let past a closed gate, and news of that may be still to come.
-            course = self._courses[unit] = Course(epoch, was_shut=self._at_boot.pop(unit, False))
+            course = self._courses[unit] = Course(epoch, was_shut=self.everywhere.forget_boot(unit))
         return course
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
@@ -162,8 +157,8 @@ class Keeper:
         return grant.is_revoked or row.desired is not Desired.STARTED or is_going
 
     def _start(self, unit: UnitName, grant: Grant, course: Course) -> None:
-        self._set_gate(unit, grant, is_open=True)
-        if unit not in self._open:
+        self._gates.set(unit, grant, is_open=True)
+        if unit not in self._desk.gates:
             return
         self._barriers.paused.pop(unit, None)
         if unit in self.only_here:
@@ -190,16 +185,17 @@ class Keeper:
         is_ending = seen.job == "stop" or (seen.is_down and not seen.job and course.job is None)
         if is_ending or course.is_being_stopped:
             # The next start waits at the gate until nothing is left of this one.
-            self._close(unit)
+            self._gates.close(unit)
         else:
-            is_running = unit in self._open
+            is_running = unit in self._desk.gates
             is_open = self._judge.may_start(unit, is_running=is_running) and not self._is_in_conflict(unit)
-            self._set_gate(unit, grant, is_open=is_open and (is_running or self._turns.is_free(unit, grant)))
-            if unit not in self._open:
+            is_open = is_open and (is_running or self._turns.is_free(unit, grant))
+            self._gates.set(unit, grant, is_open=is_open)
+            if unit not in self._desk.gates:
                 course.was_shut = True
             elif seen.is_up or seen.is_populated:
                 course.was_shut = False
-            course.was_tried = course.was_tried or seen.is_up or unit in self._open
+            course.was_tried = course.was_tried or seen.is_up or unit in self._desk.gates
             course.was_up = course.was_up or seen.is_up
 
     def _take_down(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
@@ -208,7 +204,7 @@ class Keeper:
             self._release(unit, course, Ending.STOPPED, "stopped")
 
     def _stop(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
-        self._close(unit)
+        self._gates.close(unit)
         course.was_tried, course.failure = False, ""
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
@@ -222,7 +218,7 @@ class Keeper:
 
     def _ended(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
-        self._close(unit)
+        self._gates.close(unit)
         if unit in self.only_here:
             return
         if unit in self._barriers.paused or course.is_unsure:
@@ -283,62 +279,7 @@ class Keeper:
 
         self._proposals.put(command, settled)
 
-    # Units that run everywhere
-
-    def _look_everywhere(self, unit: UnitName) -> None:
-        row, seen = self._desk.row(unit), self._desk.seen(unit)
-        spec = self._desk.spec(unit)
-        here = self._desk.state.nodes.get(self._desk.me)
-        may_be_here = bool(spec and here and not barred(spec, here) and self._desk.is_settled)
-        is_running = unit in self._open and not seen.is_gone and not seen.is_called
-        is_lacking = any(row.lacks.values()) and not row.is_left_alone
-        is_stopped = row.desired is Desired.STOPPED or is_lacking
-        # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
-        is_news = is_lacking or (is_stopped and self._judge.has_rival(unit))
-        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._desk.news_after or 0))
-        is_going = is_stopped and row.revision > handled
-        is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)
-        own = self._desk.specs[unit]
-        if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
-            # With a number in this node's own annotation even an automatic restart waits for a grant.
-            is_open = False
-        self._set_gate(unit, Grant(instance=0, node=self._desk.me, epoch=EPOCH_NONE), is_open=is_open)
-        if not self._desk.is_settled or seen.is_unclear:
-            return
-        may_start = is_open and self._judge.may_start(unit)
-        if unit in self._at_boot and may_start:
-            del self._at_boot[unit]
-            self._asked[self._desk.run("start", unit)] = unit
-            return
-        is_paused = unit in self._barriers.paused and not self._judge.is_held(unit)
-        self._wishes.setdefault(unit, handled)
-        if (row.revision <= handled and not is_paused) or unit in self._desk.defiant:
-            return
-        if is_stopped and seen.is_gone and self._desk.may_be_starting(unit):
-            self._close(unit)  # a start may have passed that has not shown yet
-        elif is_stopped:
-            self._wishes[unit] = row.revision
-            self._desk.touch([unit])
-            self._barriers.paused.pop(unit, None)
-            if not seen.is_gone and seen.job not in DOWN_JOBS:
-                self._asked[self._desk.stop(unit)] = unit
-        elif may_start and seen.is_gone:
-            self._wishes[unit] = row.revision
-            self._barriers.paused.pop(unit, None)
-            self._asked[self._desk.run("start", unit)] = unit
-        elif seen.is_up:
-            self._wishes[unit] = row.revision
-
-    def has_seen_to(self, unit: UnitName) -> bool:
-        """Whether the last word on a unit that runs everywhere was carried out here."""
-        return unit in self._wishes and self._wishes[unit] >= self._desk.row(unit).revision
-
-    def _is_limited_elsewhere(self, unit: UnitName) -> bool:
-        """Whether a node that annotates the unit anew allows a number of copies only (safety rule 7.1)."""
-        state = self._desk.state
-        return adoption.limit(self._desk.row(unit), state.nodes, state.specs) is not None
-
-    # Gates
+    # What others ask and tell
 
     @property
     def has_grants(self) -> bool:
@@ -351,7 +292,7 @@ class Keeper:
 
         It is one by this node's own annotation, by the one that counts, or by the grant under which it runs.
         """
-        if any(epoch != EPOCH_NONE for epoch in self._open.values()):
+        if any(epoch != EPOCH_NONE for epoch in self._desk.gates.values()):
             return True
         return self._desk.has_suspects or any(self._may_be_running(unit) for unit in self._courses)
 
@@ -362,40 +303,18 @@ class Keeper:
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed one that has not shown yet."""
-        for unit in list(self._open):
-            self._close(unit)
+        for unit in list(self._desk.gates):
+            self._gates.close(unit)
         return self._desk.has_doubts
-
-    def _set_gate(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
-        if is_open and grant.epoch != EPOCH_NONE:
-            is_open = self._desk.may_open and (unit in self._open or self._desk.is_told(unit))
-        if not is_open:
-            self._close(unit)
-            return
-        source = self._desk.row(unit).source_of(grant)
-        if self._open.get(unit) != grant.epoch or self._sources.get(unit, "") != source:
-            self._open[unit], self._sources[unit] = grant.epoch, source
-            self._desk.put(
-                WriteGrant(unit=unit, instance=grant.instance, epoch=grant.epoch, source=source)
-            )
-
-    def _close(self, unit: UnitName) -> None:
-        self._sources.pop(unit, None)
-        if self._open.pop(unit, None) is not None:
-            self._desk.close(unit)
 
     def is_open(self, unit: UnitName) -> bool:
         """Whether the gate of a unit is open."""
-        return unit in self._open
+        return unit in self._desk.gates
 
     def is_starting(self, unit: UnitName) -> bool:
         """Whether a start of an exclusive unit is under way that nobody asked for but the keeper."""
         course = self._courses.get(unit)
         return course is not None and course.job is not None and not course.is_being_stopped
-
-    def wanted_at_boot(self, unit: UnitName) -> None:
-        """Remember that PID 1 wanted a unit before the cluster could answer."""
-        self._at_boot[unit] = True
 
     def forgive(self, unit: UnitName) -> None:
         """Forget a stop that somebody else's later word has overtaken."""
@@ -405,19 +324,11 @@ class Keeper:
             course.was_tried = False
         self._desk.touch([unit])
 
-    def resists(self, unit: UnitName) -> None:
-        """Note that a unit may run on after a stop job: what was wanted of it is not done yet."""
-        if unit in self._wishes:
-            self._wishes[unit] = self._desk.row(unit).revision - 1
-
     def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:
         """Note that a job of the keeper ended, or that PID 1 may never have taken it."""
-        asked = self._asked.pop(job, None)
+        self.everywhere.job_done(job, result, unit)
         if result == "unknown":
             self._exports.job_lost(job)
-        has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up
-        if asked is not None and (result == "unknown" or has_failed):
-            self.resists(asked)
         course = self._courses.get(unit)
         if course is None or course.job != job:
             return

@@ -266,7 +266,7 @@ class Node:
         if self.desk.seen_stopping(unit) and was_stopping and unit.is_up:
             # Only an agent that is gone can have asked for that: nobody else hears how the job ended.
             self._parts.resets.resists(unit.unit)
-            self._parts.keeper.resists(unit.unit)
+            self._parts.keeper.everywhere.resists(unit.unit)
         self._parts.reporter.unit_seen(unit.unit)
         self.desk.touch([subject_of(unit.unit)])
         self._parts.barriers.unit_seen()
@@ -323,7 +323,7 @@ class Node:
                 parts.drift.look(unit)
                 parts.resets.look(unit)
                 parts.reporter.recheck(unit)
-                if parts.keeper.has_seen_to(unit):
+                if parts.keeper.everywhere.has_seen_to(unit):
                     parts.reporter.stays_down(unit)
 
     # What the log says

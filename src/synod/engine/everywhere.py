@@ -1,0 +1,104 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""This node's instances of what runs everywhere (Instances=all), for which no grant is needed.
+
+Each word of the log is carried out once. What an administrator does to one instance after that stands.
+"""
+
+from synod.base.ids import UnitName
+from synod.engine.barriers import Barriers
+from synod.engine.desk import EPOCH_NONE, Desk
+from synod.engine.gates import Gates
+from synod.engine.verdict import Judge
+from synod.model import adoption
+from synod.model.command import Desired
+from synod.model.rows import Grant, barred
+from synod.model.unit import DOWN_JOBS
+
+
+class Everywhere:
+    """The keeper's part for units without grants."""
+
+    def __init__(self, desk: Desk, gates: Gates, barriers: Barriers, judge: Judge) -> None:
+        self._desk = desk
+        self._gates = gates
+        self._barriers = barriers
+        self._judge = judge
+        self._wishes: dict[UnitName, int] = {}
+        """Revision of the last wish carried out."""
+        self._asked: dict[int, UnitName] = {}
+        """Jobs under way."""
+        self._at_boot: dict[UnitName, bool] = {}
+
+    def look(self, unit: UnitName) -> None:
+        """Set the gate of a unit, and carry out the last word on it if that is still to do."""
+        row, seen = self._desk.row(unit), self._desk.seen(unit)
+        spec = self._desk.spec(unit)
+        here = self._desk.state.nodes.get(self._desk.me)
+        may_be_here = bool(spec and here and not barred(spec, here) and self._desk.is_settled)
+        is_running = unit in self._desk.gates and not seen.is_gone and not seen.is_called
+        is_lacking = any(row.lacks.values()) and not row.is_left_alone
+        is_stopped = row.desired is Desired.STOPPED or is_lacking
+        # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
+        is_news = is_lacking or (is_stopped and self._judge.has_rival(unit))
+        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._desk.news_after or 0))
+        is_going = is_stopped and row.revision > handled
+        is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)
+        own = self._desk.specs[unit]
+        if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
+            # With a number in this node's own annotation even an automatic restart waits for a grant.
+            is_open = False
+        self._gates.set(unit, Grant(instance=0, node=self._desk.me, epoch=EPOCH_NONE), is_open=is_open)
+        if not self._desk.is_settled or seen.is_unclear:
+            return
+        may_start = is_open and self._judge.may_start(unit)
+        if unit in self._at_boot and may_start:
+            del self._at_boot[unit]
+            self._asked[self._desk.run("start", unit)] = unit
+            return
+        is_paused = unit in self._barriers.paused and not self._judge.is_held(unit)
+        self._wishes.setdefault(unit, handled)
+        if (row.revision <= handled and not is_paused) or unit in self._desk.defiant:
+            return
+        if is_stopped and seen.is_gone and self._desk.may_be_starting(unit):
+            self._gates.close(unit)  # a start may have passed that has not shown yet
+        elif is_stopped:
+            self._wishes[unit] = row.revision
+            self._desk.touch([unit])
+            self._barriers.paused.pop(unit, None)
+            if not seen.is_gone and seen.job not in DOWN_JOBS:
+                self._asked[self._desk.stop(unit)] = unit
+        elif may_start and seen.is_gone:
+            self._wishes[unit] = row.revision
+            self._barriers.paused.pop(unit, None)
+            self._asked[self._desk.run("start", unit)] = unit
+        elif seen.is_up:
+            self._wishes[unit] = row.revision
+
+    def has_seen_to(self, unit: UnitName) -> bool:
+        """Whether the last word on a unit that runs everywhere was carried out here."""
+        return unit in self._wishes and self._wishes[unit] >= self._desk.row(unit).revision
+
+    def _is_limited_elsewhere(self, unit: UnitName) -> bool:
+        """Whether a node that annotates the unit anew allows a number of copies only (safety rule 7.1)."""
+        state = self._desk.state
+        return adoption.limit(self._desk.row(unit), state.nodes, state.specs) is not None
+
+    def wanted_at_boot(self, unit: UnitName) -> None:
+        """Remember that PID 1 wanted a unit before the cluster could answer."""
+        self._at_boot[unit] = True
+
+    def forget_boot(self, unit: UnitName) -> bool:
+        """Leave a unit to its grant; return whether PID 1 wanted it at boot."""
+        return self._at_boot.pop(unit, False)
+
+    def resists(self, unit: UnitName) -> None:
+        """Note that a unit may run on after a stop job: what was wanted of it is not done yet."""
+        if unit in self._wishes:
+            self._wishes[unit] = self._desk.row(unit).revision - 1
+
+    def job_done(self, job: int, result: str, unit: UnitName) -> None:
+        """Note that a job ended, or that PID 1 may never have taken it."""
+        asked = self._asked.pop(job, None)
+        has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up
+        if asked is not None and (result == "unknown" or has_failed):
+            self.resists(asked)
