@@ -197,6 +197,22 @@ def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> No
     becomes(world, lambda: where(world, "db") == "a", "db runs")
 
 
+@pytest.mark.parametrize("later_msec", [160, 200, 260, 280])
+def test_nor_has_a_start_that_was_told_of_another_node_just_before_the_grant_came(later_msec: int) -> None:
+    """The unit was taken for done, and ran nowhere from then on."""
+    world = cluster(on("db", "a", "b"), on("other", "a"), seed=later_msec)
+    systemctl(world, "a", "start", "other")
+    systemctl(world, "a", "start", "db")
+    synodctl(world, "c", MoveTo(unit=u("db"), node=NodeName("b")))
+    becomes(world, lambda: where(world, "db") == "b", "db has moved")
+    world.run(2 * SEC)
+    world["a"].news_usec = 400 * MSEC
+    world.systemctl("a", "start", u("db"))
+    world.run(later_msec * MSEC)
+    world.synodctl("c", MoveTo(unit=u("db"), node=NodeName("a")))
+    becomes(world, lambda: where(world, "db") == "a", "db is back")
+
+
 @pytest.mark.parametrize("is_orderly", [True, False])
 def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it(*, is_orderly: bool) -> None:
     """Seed 62523: it waited for the end of a rival that nobody had asked to end."""

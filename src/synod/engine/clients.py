@@ -327,6 +327,7 @@ class Clients:
                     self._end(one, ExitStatus.SUCCESS, "")
                 return
             case Place() if self._keeper.is_open(one.unit):
+                self._keeper.passed(one.unit)
                 self._passed[one.unit] = one
                 self._end(one, ExitStatus.SUCCESS, "")
                 return

@@ -21,6 +21,10 @@ class Course:
     """Whether the gate was closed, for the want of something, over a unit that runs or starts: PID 1 may
     have skipped a start since. Closed behind a stop job it has skipped nothing.
     """
+    is_overdue: bool = False
+    """Whether the gate was opened for a start that is not known to have waited for it. PID 1 may have
+    skipped that a moment before: at boot, or when the unit ran elsewhere, nothing waits.
+    """
     was_up: bool = False
     is_released: bool = False
     failure: str = ""

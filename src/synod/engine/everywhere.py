@@ -27,7 +27,7 @@ class Everywhere:
         """Revision of the last wish carried out."""
         self._asked: dict[int, UnitName] = {}
         """Jobs under way."""
-        self._at_boot: dict[UnitName, bool] = {}
+        self._at_boot: dict[UnitName, None] = {}
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
@@ -85,11 +85,11 @@ class Everywhere:
 
     def wanted_at_boot(self, unit: UnitName) -> None:
         """Remember that PID 1 wanted a unit before the cluster could answer."""
-        self._at_boot[unit] = True
+        self._at_boot[unit] = None
 
-    def forget_boot(self, unit: UnitName) -> bool:
-        """Leave a unit to its grant; return whether PID 1 wanted it at boot."""
-        return self._at_boot.pop(unit, False)
+    def forget_boot(self, unit: UnitName) -> None:
+        """Leave the start of a unit to the grant that has come for it."""
+        self._at_boot.pop(unit, None)
 
     def resists(self, unit: UnitName) -> None:
         """Note that a unit may run on after a stop job: what was wanted of it is not done yet."""

@@ -147,8 +147,8 @@ class Keeper:
     def _course(self, unit: UnitName, epoch: Epoch) -> Course:
         course = self._courses.get(unit)
         if course is None or course.epoch != epoch:
-            # The boot's own start was let past a closed gate, and news of that may be still to come.
-            course = self._courses[unit] = Course(epoch, was_shut=self.everywhere.forget_boot(unit))
+            self.everywhere.forget_boot(unit)
+            course = self._courses[unit] = Course(epoch)
         return course
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
@@ -163,7 +163,7 @@ class Keeper:
         self._barriers.paused.pop(unit, None)
         if unit in self.only_here:
             return
-        course.was_tried, course.was_shut = True, False
+        course.was_tried, course.was_shut, course.is_overdue = True, False, False
         course.job = self._desk.run("start", unit)
         self._desk.report(
             MessageId.UNIT_STARTED, PRIORITY_NOTICE, f"Starting '{unit}', granted by the cluster.", unit
@@ -194,7 +194,9 @@ class Keeper:
             if unit not in self._desk.gates:
                 course.was_shut = True
             elif seen.is_up or seen.is_populated:
-                course.was_shut = False
+                course.was_shut = course.is_overdue = False
+            elif not is_running and seen.is_down:
+                course.is_overdue = True
             course.was_tried = course.was_tried or seen.is_up or unit in self._desk.gates
             course.was_up = course.was_up or seen.is_up
 
@@ -226,7 +228,7 @@ class Keeper:
             course.was_tried, course.is_unsure, course.failure = False, False, ""
             self._desk.touch([unit])
         elif self._was_skipped(unit, course, seen):
-            course.was_tried = course.was_shut = False
+            course.was_tried = course.was_shut = course.is_overdue = False
             self._desk.touch([unit])
         elif seen.active == "failed" or course.failure:
             self._failed(unit, course, seen)
@@ -246,13 +248,14 @@ class Keeper:
             self._release(unit, course, Ending.FAILED, course.failure or f"result '{seen.result}'")
 
     def _was_skipped(self, unit: UnitName, course: Course, seen: LocalUnit) -> bool:
-        """Whether an automatic restart may have met a gate that was closed for the want of a provider.
+        """Whether a start may have met a gate that was closed for the want of something.
 
-        Or of a lease, which may be back meanwhile.
+        That is a grant, a provider or a lease, and may be there meanwhile.
         """
         has_worked = seen.has_worked and not course.was_up  # a oneshot that is over before it is looked at
         is_clean = seen.active == "inactive" and not course.failure and not has_worked
-        return is_clean and (course.was_shut or not self._judge.may_start(unit, is_running=True))
+        was_closed = course.was_shut or course.is_overdue
+        return is_clean and (was_closed or not self._judge.may_start(unit, is_running=True))
 
     def _release(self, unit: UnitName, course: Course, ending: Ending, reason: str) -> None:
         is_going = self._desk.is_leaving or self._desk.is_stopping
@@ -310,6 +313,11 @@ class Keeper:
     def is_open(self, unit: UnitName) -> bool:
         """Whether the gate of a unit is open."""
         return unit in self._desk.gates
+
+    def passed(self, unit: UnitName) -> None:
+        """Note that a start has waited at the gate until it was open."""
+        if unit in self._courses:
+            self._courses[unit].is_overdue = False
 
     def is_starting(self, unit: UnitName) -> bool:
         """Whether a start of an exclusive unit is under way that nobody asked for but the keeper."""
