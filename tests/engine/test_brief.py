@@ -12,6 +12,8 @@ from scenario import (
     cluster,
     node_of,
     on,
+    row,
+    said,
     spec,
     synodctl,
     systemctl,
@@ -20,6 +22,7 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
+from synod.base.messages import MessageId
 from synod.engine.events import UnitSeen
 from synod.engine.requests import MoveTo, Place, SayAttribute, StartUnits
 from synod.model.unit import LocalUnit
@@ -211,6 +214,16 @@ def test_nor_has_a_start_that_was_told_of_another_node_just_before_the_grant_cam
     world.run(later_msec * MSEC)
     world.synodctl("c", MoveTo(unit=u("db"), node=NodeName("a")))
     becomes(world, lambda: where(world, "db") == "a", "db is back")
+
+
+def test_a_start_that_has_waited_for_its_gate_and_comes_to_nothing_is_not_made_again() -> None:
+    world = cluster(on("db", "a"), on("other", "a"))
+    systemctl(world, "a", "start", "other")
+    behave(world, "db", is_skipped=True)
+    systemctl(world, "a", "start", "db")
+    world.run(SEC)
+    assert row(world, "db").is_done
+    assert not said(world["a"], MessageId.UNIT_STARTED, "db")
 
 
 @pytest.mark.parametrize("is_orderly", [True, False])
