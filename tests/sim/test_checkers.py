@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.barriers import Barriers
 from synod.engine.boot import BootWishes
@@ -31,6 +31,7 @@ from synod.model.command import Desired, NodeState, Plan, Proof, Wish
 from synod.model.rows import Grant, NodeRow
 from synod.model.state import Change, ClusterState
 from synod.model.unit import LocalUnit, hold_of
+from synod.sim.aftermath import unrest
 from synod.sim.disk import Answer, Disk, Saved
 from synod.sim.machine import Machine
 from synod.sim.storms import make_storm, play
@@ -50,6 +51,13 @@ def web_on_b_and_db_on_a(key: str = "requires", seed: int = 0) -> World:
 def start_and_stop() -> None:
     world = web_on_b_and_db_on_a()
     behave(world, "db", start_usec=300 * MSEC)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "a", "stop", "db")
+
+
+def stop_of_what_moves_by_starting_first() -> None:
+    """Nothing has crashed: that it may have a second copy at times excuses nothing."""
+    world = cluster(on("db", "a", starts_first=True), on("web", "b", requires="db", after="db"))
     systemctl(world, "c", "start", "web")
     systemctl(world, "a", "stop", "db")
 
@@ -439,6 +447,12 @@ def takes_every_stop_for_a_wish(patch: Patch) -> None:
     patch.setattr(Holds, "_is_said_here", lambda self, unit: True)
 
 
+def wish_for_one_alone(self: ClusterState, command: Wish, index: Index) -> Change:
+    row = self.rows[command.unit]
+    row.desired, row.revision = command.desired, index
+    return Change(units=(command.unit,))
+
+
 def commits_alone(patch: Patch) -> None:
     patch.setattr(Replication, "committable", lambda self: self._state.log.stable)
 
@@ -447,6 +461,7 @@ def commits_alone(patch: Patch) -> None:
     ("mutate", "run", "found"),
     [
         (answers_barriers_at_once, start_and_stop, "I3 stop"),
+        (answers_barriers_at_once, stop_of_what_moves_by_starting_first, "I3 stop"),
         (serves_barriers_without_waiting, start_and_stop, "I3 stop"),
         (opens_gates_before_providers_are_up, start_after_a_crash, "I3 start"),
         (takes_providers_for_up, start_and_stop, "I3 start"),
@@ -499,3 +514,18 @@ def test_an_engine_that_does_nothing_is_caught(monkeypatch: Patch) -> None:
     world = web_on_b_and_db_on_a()
     with pytest.raises(StuckError):
         world.wait(world.systemctl("c", "start", u("web")), Usec(60 * SEC))
+
+
+@pytest.mark.parametrize("is_late", [True, False])
+def test_only_a_provider_that_came_after_the_wish_need_not_start(monkeypatch: Patch, is_late: bool) -> None:
+    db, web = on("db", "a"), on("web", "b", requires="db", after="db")
+    world = cluster(web) if is_late else cluster(db, web)
+    world.run(3 * SEC)
+    monkeypatch.setattr(ClusterState, "_wish", wish_for_one_alone)
+    world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
+    world.run(5 * SEC)
+    for machine in world.machines.values():
+        machine.reload({db.unit: db, web.unit: web})
+    world.run(5 * SEC)
+    assert where(world, "db") + where(world, "web") == ""
+    assert bool(unrest(world)) != is_late

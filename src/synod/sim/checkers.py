@@ -220,7 +220,7 @@ class OrderChecker(Checker):
         if is_forced or any(is_active(other, unit) for other in self._machines.values()):
             return
         has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
-        if has_others and self._crashed.get(unit, 0) + NEWS_USEC > self._clock.now:
+        if has_others and self._crashed.get(unit, -NEWS_USEC) + NEWS_USEC > self._clock.now:
             return  # another instance was to carry the dependants
         for other in self._machines.values():
             for name, spec in other.specs.items():
