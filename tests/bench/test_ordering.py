@@ -5,8 +5,8 @@ import json
 from itertools import pairwise
 
 from bench_ordering import chart
-from bench_ordering.figures import CHAIN, FAN, OURS, PLAIN, Figures, Idle, result, table
-from bench_ordering.shapes import Shape, chain, fan
+from bench_ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, Figures, Idle, result, table
+from bench_ordering.shapes import Shape, Unit, chain, fan
 
 IDLE = Idle(units=1000, cpu_percent=0.5, reloads=0, agent_kb=3.0, manager_kb=1.0)
 
@@ -38,6 +38,13 @@ def test_the_table_has_a_line_for_each_system():
     _, _, *lines = table(compared())
     assert [line[34:].split()[:3] for line in lines] == [
         ["systemd", "3", "150.0"], ["synod", "3", "300.0"], ["synod", "1", "500.0"]]  # fmt: skip
+
+
+def test_a_gate_that_does_nothing_is_compared_as_well_and_has_no_goal():
+    figures = compared()
+    figures.add(CHAIN, GATED, 0.18)
+    assert table(figures)[3].split() == ["gated", "1", "180.0", "180.0", "180.0", "1.20"]
+    assert "RemainAfterExit=no\n" in Unit(name="gate.service", node="node4", remains=False).alone()
 
 
 def test_the_chart_has_a_dot_for_each_run():

@@ -18,6 +18,7 @@ from bench_ordering import chart, idle
 from bench_ordering.figures import (
     CHAIN,
     FAN,
+    GATED,
     PROVIDER_DOWN,
     PROVIDER_UP,
     STANDING,
@@ -38,6 +39,8 @@ _LAB: Final = "bor"
 _PAIR: Final = chain("pair", 2)
 _BASE: Final = Unit(name="base.service", node=NODES[0])
 _USER: Final = Unit(name="user.service", node=NODES[1], needs=(_BASE.name,), is_exclusive=False)
+_GATE: Final = Unit(name="gate.service", node=ALONE, remains=False)
+_GATED: Final = Unit(name="gated.service", node=ALONE, needs=(_PAIR[0].name, _GATE.name))
 SHAPES: Final[Mapping[Measure, Shape]] = {
     PROVIDER_DOWN: Shape(units=_PAIR),
     PROVIDER_UP: Shape(units=_PAIR, up=(_PAIR[0].name,)),
@@ -49,7 +52,8 @@ _NOTES: Final = """\
 The time is that of "systemctl start" for the unit that needs all others, where it belongs; it is active
 then. All units are oneshots that run /bin/true. With Synod a unit and what it needs are on different nodes,
 and each start is a new decision: nothing is placed beforehand. With Instances=all there is none, and what is
-left is the cost of the dependency. Runs alternate on one computer, whose processors the nodes share."""
+left is the cost of the dependency. "gated" is plain systemd with a /bin/true in the place of the gate, which
+an exclusive unit passes. Runs alternate on one computer, whose processors the nodes share."""
 
 
 def main() -> int:
@@ -68,6 +72,7 @@ def main() -> int:
             rig = Rig(lab)
             rig.set_up()
             rig.install([unit for shape in SHAPES.values() for unit in shape.units])
+            rig.write(ALONE, {unit.name: unit.alone() for unit in (_GATE, _GATED)})
             for system in SYSTEMS:
                 rig.start(system, _BASE)
             for number in range(options.rounds):
@@ -83,9 +88,12 @@ def main() -> int:
 def _play(rig: Rig, figures: Figures, title: str) -> None:
     """Start each shape once on either system."""
     for measure, shape in SHAPES.items():
-        for system in SYSTEMS:
-            rig.rest(system, shape)
-            seconds = rig.start(system, shape.last)
+        shapes = dict.fromkeys(SYSTEMS, shape)
+        if measure is PROVIDER_UP:
+            shapes[GATED] = Shape(units=(_GATED,))
+        for system, started in shapes.items():
+            rig.rest(system, started)
+            seconds = rig.start(system, started.last)
             figures.add(measure, system, seconds)
             print(f"{title}: {measure.name:<13} {system:<8} {1000 * seconds:8.1f} ms", flush=True)
 

@@ -15,6 +15,8 @@ OURS: Final = "synod"
 PLAIN: Final = "systemd"
 """The same units on one node, with the same dependencies as keys of [Unit]."""
 SYSTEMS: Final = (PLAIN, OURS)
+GATED: Final = "gated"
+"""Plain systemd again, with a /bin/true where the gate would be: what is paid before any agent is asked."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,11 +76,11 @@ def table(figures: Figures) -> list[str]:
             f"{'most':>8}  {'ratio':>6}  goal")  # fmt: skip
     lines = [head, "-" * len(head)]
     for measure in MEASURES:
-        for system in SYSTEMS:
+        for system in (PLAIN, GATED, OURS):
             values = [1000 * value for value in figures.of(measure, system)]
             if values:
-                ratio = figures.ratio(measure) if system == OURS else None
-                text, goal = ("", measure.goal) if system == OURS else (measure.text, "")
+                ratio = figures.compare(measure, system, PLAIN) if system != PLAIN else None
+                text, goal = measure.text if system == PLAIN else "", measure.goal if system == OURS else ""
                 shown = f"{ratio:.2f}" if ratio is not None else ""
                 line = (f"{text:<34} {system:<8} {len(values):>4} {statistics.median(values):>8.1f} "
                         f"{min(values):>8.1f} {max(values):>8.1f}  {shown:>6}  {goal}")  # fmt: skip

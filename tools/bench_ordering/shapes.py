@@ -19,7 +19,7 @@ StartLimitIntervalSec=0
 {keys}
 [Service]
 Type=oneshot
-RemainAfterExit=yes
+RemainAfterExit={remains}
 ExecStart=/bin/true
 """
 
@@ -33,15 +33,20 @@ class Unit:
     needs: Sequence[str] = ()
     is_exclusive: bool = True
     """Else its grant is a standing one: its start is no decision."""
+    remains: bool = True
+    """Else it runs again with each start of what needs it, as a gate does."""
 
     def alone(self) -> str:
         """Return its file for a node without a cluster."""
-        return _TEXT.format(name=self.name, keys=self._dependencies())
+        return self._text(self._dependencies())
 
     def annotated(self) -> str:
         """Return its file for a cluster."""
         place = f"Nodes={self.node}\n" + ("" if self.is_exclusive else "Instances=all\n")
-        return _TEXT.format(name=self.name, keys=f"\n[X-Synod]\n{place}{self._dependencies()}")
+        return self._text(f"\n[X-Synod]\n{place}{self._dependencies()}")
+
+    def _text(self, keys: str) -> str:
+        return _TEXT.format(name=self.name, keys=keys, remains="yes" if self.remains else "no")
 
     def _dependencies(self) -> str:
         names = " ".join(self.needs)
