@@ -352,8 +352,8 @@ class Agent:
                 replied = self._clients.pop(client, None)
                 self._waiters.pop(client, None)
                 assert replied is not None or client <= self._client, f"reply to nobody: {effect}"
-                if replied is not None:
-                    self._later(self._dice.below(USEC_PER_MSEC), lambda: replied(status, text))
+                if replied is not None:  # what is in the socket is read, whatever becomes of the agent
+                    self._clock.after(self._dice.below(USEC_PER_MSEC), lambda: replied(status, text))
             case effects.ShowStatus(client=client, text=text):
                 if client in self._waiters:
                     self._waiters[client].shown = text
