@@ -32,3 +32,5 @@ class Course:
     """Whether PID 1 was asked to load the unit before its turn."""
     is_unsure: bool = False
     """Whether PID 1 may never have taken the last job: nothing of it has been seen yet."""
+    is_inherited: bool = False
+    """Whether an earlier agent opened the gate, and this one has seen nothing of a start."""

@@ -52,7 +52,9 @@ class Keeper:
         self._proposals = proposals
         self._strays = strays
         self._turns = turns
-        self._courses = {unit: Course(epoch, was_tried=True) for unit, epoch in tried.items()}
+        self._courses = {
+            unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in tried.items()
+        }
         self._gates = Gates(desk, tried)
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge)
         self.only_here: dict[UnitName, int] = {}
@@ -181,7 +183,7 @@ class Keeper:
         """
         if seen.is_unclear:
             return  # it may be on its way down: the gate stays as it is until there is news
-        course.is_unsure = course.is_unsure and seen.is_gone
+        course.is_unsure, course.is_inherited = course.is_unsure and seen.is_gone, False
         is_ending = seen.job == "stop" or (seen.is_down and not seen.job and course.job is None)
         if is_ending or course.is_being_stopped:
             # The next start waits at the gate until nothing is left of this one.
@@ -207,7 +209,7 @@ class Keeper:
 
     def _stop(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         self._gates.close(unit)
-        course.was_tried, course.failure = False, ""
+        course.was_tried, course.is_inherited, course.failure = False, False, ""
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
         if seen.is_down:
@@ -223,7 +225,9 @@ class Keeper:
         self._gates.close(unit)
         if unit in self.only_here:
             return
-        if unit in self._barriers.paused or course.is_unsure:
+        is_unsure = course.is_unsure or (course.is_inherited and self._has_left_no_trace(unit, seen))
+        course.is_inherited = False
+        if unit in self._barriers.paused or is_unsure:
             # Also a start that failed while its provider was going down: it is made again with the provider.
             course.was_tried, course.is_unsure, course.failure = False, False, ""
             self._desk.touch([unit])
@@ -236,6 +240,15 @@ class Keeper:
             self._release(
                 unit, course, Ending.FINISHED, "it is not running any more and nobody stopped it here"
             )
+
+    def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
+        """Whether the agent that opened a gate may have ended before PID 1 had its start job.
+
+        A start leaves its hold behind: active when the unit ended by itself, failed after a stop job that no
+        agent has heard of.
+        """
+        hold = self._desk.seen(hold_of(unit))
+        return seen.active == hold.active == "inactive" and not hold.job
 
     def _failed(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         """Give back what has failed; with OnUnitFailure=stop after what needs it is down.
