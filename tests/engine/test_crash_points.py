@@ -5,20 +5,24 @@ Storms kill at random, and hit a millisecond between two deeds once in thousands
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
 
 import pytest
-from scenario import SEC, behave, cluster, on, systemctl, u, where
+from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.effects import Effect, FeedFuse, Send
 from synod.engine.events import Event
-from synod.engine.requests import MoveTo
+from synod.engine.requests import MoveTo, StopUnits
 from synod.sim.machine import Machine
 from synod.sim.world import World
 
 
-def pair(key: str = "requires", *, is_up: bool = True) -> World:
-    world = cluster(on("db", "a", "b", prefer="b:100"), on("web", "c", **{key: "db", "after": "db"}))
+def pair(key: str = "requires", *, everywhere: str = "", is_up: bool = True) -> World:
+    """Return a cluster in which web needs db; ``everywhere`` names the one that has Instances=all."""
+    specs = on("db", "a", "b", prefer="b:100"), on("web", "c", **{key: "db", "after": "db"})
+    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
     world.run(3 * SEC)
     if is_up:
         systemctl(world, "c", "start", "web")
@@ -42,28 +46,51 @@ def kill_after(world: World, last: int, patch: pytest.MonkeyPatch) -> list[Event
     return taken
 
 
-EVENTS: dict[str, tuple[Callable[[], World], Callable[[World], object], tuple[str, str]]] = {
-    "start": (lambda: pair(is_up=False), lambda world: world.systemctl("a", "start", u("web")), ("b", "c")),
-    "stop": (pair, lambda world: world.systemctl("b", "stop", u("db")), ("", "")),
-    "restart": (pair, lambda world: world.systemctl("b", "restart", u("db")), ("b", "c")),
-    "move": (pair, lambda world: world.synodctl("b", MoveTo(unit=u("db"), node=NodeName("a"))), ("ab", "c")),
-    "crash": (lambda: pair("binds_to"), lambda world: world["b"].services.crash(u("db")), ("b", "c")),
-    "power loss": (pair, lambda world: world["b"].power_cut(), ("a", "c")),
-}
+def move(world: World) -> None:
+    world.synodctl("c", MoveTo(unit=u("db"), node=NodeName("a")))
 
 
-@pytest.mark.parametrize("name", EVENTS)
+@dataclass(frozen=True)
+class Case:
+    """A cluster, what happens in it, and the ways in which it may end: where db runs, and where web."""
+
+    prepare: Callable[[], World]
+    happen: Callable[[World], object]
+    ends: tuple[tuple[str, str], ...]
+
+
+CASES = {
+    "start": Case(partial(pair, is_up=False), lambda w: w.systemctl("a", "start", u("web")), (("b", "c"),)),
+    "stop": Case(pair, lambda w: w.systemctl("b", "stop", u("db")), (("", ""),)),
+    "restart": Case(pair, lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)),
+    # A request that dies with the agent that took it has an unknown outcome.
+    "move": Case(pair, move, (("a", "c"), ("b", "c"))),
+    "crash": Case(partial(pair, "binds_to"), lambda w: w["b"].services.crash(u("db")), (("b", "c"),)),
+    "power loss": Case(pair, lambda w: w["b"].power_cut(), (("a", "c"),)),
+    "start of what runs everywhere": Case(
+        partial(pair, everywhere="db", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
+        (("ab", "c"),),
+    ),
+    "stop of what runs everywhere": Case(
+        partial(pair, everywhere="db"),
+        lambda w: w.synodctl("c", StopUnits(unit=u("db"), is_waiting=False)), (("", ""), ("ab", "c")),
+    ),
+    "restart below what runs everywhere": Case(
+        partial(pair, everywhere="web"), lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", CASES)
 def test_an_agent_may_die_after_any_step(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    prepare, happen, (homes, web) = EVENTS[name]
-    last, is_over = 0, False
+    case, last, is_over = CASES[name], 0, False
     while not is_over:
         last += 1
-        world = prepare()
+        world = case.prepare()
         taken = kill_after(world, last, monkeypatch)
-        happen(world)
+        case.happen(world)
         world.run(12 * SEC)
-        assert where(world, "db") in (list(homes) or [""]), taken[last - 1 : last]
-        assert where(world, "web") == web, taken[last - 1 : last]
+        assert (where(world, "db"), where(world, "web")) in case.ends, taken[last - 1 : last]
         is_over = len(taken) < last
     assert last > 10
 
@@ -88,3 +115,18 @@ def test_what_was_stopped_while_there_was_no_agent_is_not_started_by_the_next() 
     world.run(10 * SEC)
     assert world.is_settled(NodeName("c"))
     assert where(world, "web") == ""
+
+
+@pytest.mark.parametrize("verb", ["start", "stop"])
+def test_a_word_on_what_runs_everywhere_is_not_carried_out_by_two_agents(verb: str) -> None:
+    """What an administrator has done to one instance since then stands."""
+    world = pair(everywhere="db")
+    if verb == "start":
+        synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True))
+    systemctl(world, "a", verb, "db")
+    world.run(SEC)
+    before = where(world, "db")
+    assert len(before) == 1
+    world["a"].kill_agent()
+    world.run(10 * SEC)
+    assert where(world, "db") == before

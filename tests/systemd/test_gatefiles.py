@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.errors import StorageError
+from synod.model.unit import Memo
 from synod.systemd.gatefiles import SAMPLE_MAX, GateFiles, Grant
 from synod.systemd.paths import Paths
 
@@ -249,3 +250,18 @@ def test_the_files_of_an_earlier_agent_are_taken_over(files, paths):
     assert later.has_lease
     assert later.remove_grant("db.service")
     assert later.mend() == ()
+
+
+def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
+    memos = {"db.service": Memo(revision=7), "web.service": Memo(cause="db.service")}
+    for unit, memo in memos.items():
+        files.write_memo(unit, memo)
+    assert GateFiles(paths).memos() == memos
+    files.remove_memos()
+    assert (files.memos(), files.mend()) == ({}, ())
+
+
+@pytest.mark.parametrize("text", ["", "revision=-1\ncause=db.service\n", "revision=0\ncause=../db\n"])
+def test_a_damaged_memo_says_that_nothing_was_done(files, paths, text):
+    (paths.memos / "web.service").write_text(text)
+    assert files.memos() == {"web.service": Memo()}

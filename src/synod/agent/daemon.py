@@ -376,6 +376,7 @@ class Daemon:
                 self._gate_files.remove_grant(unit)
             for unit in self._gate_files.up_units():
                 self._gate_files.mark_down(unit)
+            self._gate_files.remove_memos()
             self._generated.forget()
             self._notifier.status("not a member of a cluster")
             try:

@@ -129,6 +129,7 @@ class RunningMember:
             gates={unit: one.epoch for unit, one in grants.items() if one and one.incarnation == boot},
             up_files=gate_files.up_units(),
             stops=gate_files.stops(),
+            memos=gate_files.memos(),
         )
 
     def start(self, address: str = "") -> None:

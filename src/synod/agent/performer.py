@@ -103,7 +103,7 @@ class Performer:
             case _:
                 self._touch_files(effect)
 
-    def _touch_files(
+    def _touch_files(  # noqa: C901 (a table as well)
         self,
         effect: effects.WriteGrant
         | effects.RemoveGrant
@@ -111,6 +111,7 @@ class Performer:
         | effects.RemoveUp
         | effects.MarkStop
         | effects.UnmarkStop
+        | effects.WriteMemo
         | effects.WriteLease
         | effects.RemoveLease
         | effects.Reincarnated,
@@ -131,6 +132,8 @@ class Performer:
                 self._gate_files.mark_stop(unit)
             case effects.UnmarkStop(unit=unit):
                 self._gate_files.unmark_stop(unit)
+            case effects.WriteMemo(unit=unit, memo=memo):
+                self._gate_files.write_memo(unit, memo)
             case effects.WriteLease():
                 self._gate_files.write_lease()
             case effects.RemoveLease():

@@ -51,8 +51,6 @@ class Desk:
         self.is_stopping = False
         self.is_registered = False
         """Whether the log has this agent's own entry: from then on the state is not a replay of the past."""
-        self.news_after: int | None = None
-        """The last entry that an earlier agent may have seen to; 0 in the first agent of a boot."""
         self.are_units_read = False
         """Whether PID 1 was asked for this node's annotations and units, since when it reports changes."""
         self.has_log = has_log

@@ -14,6 +14,7 @@ from synod.base.usec import Usec
 from synod.engine.messages import Direct, Relay
 from synod.ledger.effects import Ask, Persist
 from synod.ledger.messages import Message
+from synod.model.unit import Memo
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,6 +113,14 @@ class UnmarkStop:
     """Take the next stop job of this unit for somebody's wish again."""
 
     unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WriteMemo:
+    """Remember something of a unit that runs everywhere, over a restart of the agent."""
+
+    unit: UnitName
+    memo: Memo
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -233,6 +242,7 @@ Effect = (
     | RemoveUp
     | MarkStop
     | UnmarkStop
+    | WriteMemo
     | WriteLease
     | RemoveLease
     | Reply

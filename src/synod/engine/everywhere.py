@@ -2,27 +2,37 @@
 """This node's instances of what runs everywhere (Instances=all), for which no grant is needed.
 
 Each word of the log is carried out once. What an administrator does to one instance after that stands.
+A memo tells the next agent how far that has got: a word may come, or a provider return, while there is none.
 """
+
+from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
+from synod.engine.effects import WriteMemo
 from synod.engine.gates import Gates
 from synod.engine.verdict import Judge
 from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.rows import Grant, barred
-from synod.model.unit import DOWN_JOBS
+from synod.model.unit import DOWN_JOBS, Memo
+
+_NOTHING: Final = Memo()
 
 
 class Everywhere:
     """The keeper's part for units without grants."""
 
-    def __init__(self, desk: Desk, gates: Gates, barriers: Barriers, judge: Judge) -> None:
+    def __init__(
+        self, desk: Desk, gates: Gates, barriers: Barriers, judge: Judge, memos: dict[UnitName, Memo]
+    ) -> None:
         self._desk = desk
         self._gates = gates
         self._barriers = barriers
         self._judge = judge
+        self._memos = memos
+        barriers.paused.update({unit: memo.cause for unit, memo in memos.items() if memo.cause is not None})
         self._wishes: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
         self._asked: dict[int, UnitName] = {}
@@ -31,6 +41,10 @@ class Everywhere:
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
+        self._carry_out(unit)
+        self._remember(unit)
+
+    def _carry_out(self, unit: UnitName) -> None:
         row, seen = self._desk.row(unit), self._desk.seen(unit)
         spec = self._desk.spec(unit)
         here = self._desk.state.nodes.get(self._desk.me)
@@ -40,7 +54,7 @@ class Everywhere:
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
         is_news = is_lacking or (is_stopped and self._judge.has_rival(unit))
-        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._desk.news_after or 0))
+        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._memo(unit).revision))
         is_going = is_stopped and row.revision > handled
         is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)
         own = self._desk.specs[unit]
@@ -73,6 +87,23 @@ class Everywhere:
             self._asked[self._desk.run("start", unit)] = unit
         elif seen.is_up:
             self._wishes[unit] = row.revision
+
+    def _memo(self, unit: UnitName) -> Memo:
+        return self._memos.get(unit, _NOTHING)
+
+    def _remember(self, unit: UnitName) -> None:
+        """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
+        desk, known = self._desk, self._memo(unit)
+        job = desk.seen(unit).job
+        is_starting = desk.is_being_started(unit) and job != "start"
+        is_open = is_starting or (desk.is_being_stopped(unit) and job != "stop")
+        memo = Memo(
+            revision=known.revision if is_open else self._wishes.get(unit, known.revision),
+            cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
+        )
+        if memo != known:
+            self._memos[unit] = memo
+            desk.put(WriteMemo(unit=unit, memo=memo))
 
     def has_seen_to(self, unit: UnitName) -> bool:
         """Whether the last word on a unit that runs everywhere was carried out here."""

@@ -25,7 +25,7 @@ from synod.engine.verdict import Judge
 from synod.model import adoption
 from synod.model.command import Desired, Ending, Release
 from synod.model.rows import Grant
-from synod.model.unit import DOWN_JOBS, LocalUnit, hold_of
+from synod.model.unit import DOWN_JOBS, LocalUnit, Memo, hold_of
 
 PRIORITY_WARNING: Final = 4
 PRIORITY_NOTICE: Final = 5
@@ -44,6 +44,7 @@ class Keeper:
         strays: Strays,
         turns: Turns,
         tried: dict[UnitName, Epoch],
+        memos: dict[UnitName, Memo],
     ) -> None:
         self._desk = desk
         self._exports = exports
@@ -56,7 +57,7 @@ class Keeper:
             unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in tried.items()
         }
         self._gates = Gates(desk, tried)
-        self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge)
+        self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
 

@@ -37,7 +37,7 @@ from synod.model.command import CloseLog, NodeState, Observe, Plan, Release, Wis
 from synod.model.image import decode_state, encode_state
 from synod.model.payload import decode_command
 from synod.model.state import ClusterState
-from synod.model.unit import LocalUnit, subject_of
+from synod.model.unit import LocalUnit, Memo, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""
@@ -58,12 +58,13 @@ class Node:
         gates: Mapping[UnitName, Epoch],
         up_files: tuple[UnitName, ...],
         stops: tuple[UnitName, ...] = (),
+        memos: Mapping[UnitName, Memo] | None = None,
         lease: LeaseTiming | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
     ) -> None:
         """Start with a log that has not stepped yet.
 
-        ``gates``, ``up_files`` and ``stops`` are what an earlier agent of this boot left in /run/synod.
+        ``gates``, ``up_files``, ``stops``, ``memos``: what an earlier agent of this boot left in /run/synod.
         ``agent`` grows with every start. The log is compacted after ``growth_bytes_min`` at the earliest.
         """
         self.desk = Desk(
@@ -85,6 +86,7 @@ class Node:
             self._log,
             gates=dict(gates),
             up_files=up_files,
+            memos=dict(memos or {}),
             lease=lease or LeaseTiming(),
         )
         self._switchboard = Switchboard(self.desk, self._parts, self._log)

@@ -34,6 +34,7 @@ from synod.engine.turns import Turns
 from synod.engine.verdict import Judge
 from synod.engine.vigil import Vigil
 from synod.ledger.core import LogCore
+from synod.model.unit import Memo
 
 
 class Ticking(Protocol):
@@ -58,6 +59,7 @@ class Parts:
         *,
         gates: dict[UnitName, Epoch],
         up_files: tuple[UnitName, ...],
+        memos: dict[UnitName, Memo],
         lease: LeaseTiming,
     ) -> None:
         self.proposals: Final = Proposals(desk.me, f"{desk.boot}/{desk.agent}", log.propose)
@@ -71,7 +73,7 @@ class Parts:
         self.strays: Final = Strays(desk, self.proposals)
         self.keeper: Final = Keeper(
             desk, Exports(desk, self.readiness, self.barriers), self.barriers, self.judge, self.proposals,
-            self.strays, Turns(desk, self.proposals), gates,
+            self.strays, Turns(desk, self.proposals), gates, memos,
         )  # fmt: skip
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(

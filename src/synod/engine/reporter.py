@@ -93,13 +93,9 @@ class Reporter:
             self._is_registering = desk.is_promising = False
             if change is not None and not change.refusal:
                 desk.is_registered = True
-                if desk.news_after is None:
-                    desk.news_after = desk.state.applied
                 desk.touch([*desk.specs, *desk.state.rows])
 
         row = desk.state.nodes[desk.me]
-        if row.boot != desk.boot:
-            desk.news_after = 0
         command = SetNode(
             node=desk.me,
             state=NodeState.ONLINE,

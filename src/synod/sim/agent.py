@@ -19,7 +19,7 @@ from synod.model.spec import UnitSpec
 from synod.sim.alarm import Alarm
 from synod.sim.bus import REFRESH_USEC, Bus
 from synod.sim.clock import Dice, Timekeeper
-from synod.sim.definitions import GRANT, LEASE, STOP, UP, UnitFiles
+from synod.sim.definitions import GRANT, LEASE, STOP, UP, UnitFiles, put_memo
 from synod.sim.disk import Disk
 from synod.sim.gossiper import Gossiper
 from synod.sim.network import Network
@@ -34,6 +34,7 @@ _FileEffect = (
     | effects.RemoveUp
     | effects.MarkStop
     | effects.UnmarkStop
+    | effects.WriteMemo
     | effects.WriteLease
     | effects.RemoveLease
 )
@@ -339,6 +340,8 @@ class Agent:
                 run[STOP + unit] = 0
             case effects.UnmarkStop(unit=unit):
                 run.pop(STOP + unit, None)
+            case effects.WriteMemo(unit=unit, memo=memo):
+                put_memo(run, unit, memo)
             case effects.WriteLease():
                 run[LEASE] = 0
             case effects.RemoveLease():

@@ -11,13 +11,14 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
-from synod.model.unit import bound_of, hold_of, mirror_of
+from synod.model.unit import Memo, bound_of, hold_of, mirror_of
 
 DRAIN: Final = UnitName("synod-drain.service")
 LEASE: Final = "lease"
 GRANT: Final = "grant/"
 UP: Final = "up/"
 STOP: Final = "stop/"
+MEMO: Final = "memo/"
 """Files and folders below /run/synod that conditions look at."""
 
 
@@ -224,3 +225,19 @@ def gates_of(run: dict[str, int]) -> dict[UnitName, Epoch]:
 def units_below(run: dict[str, int], folder: str) -> tuple[UnitName, ...]:
     """Return the units for which an earlier agent left a file in a folder of /run/synod."""
     return tuple(UnitName(path.removeprefix(folder)) for path in run if path.startswith(folder))
+
+
+def put_memo(run: dict[str, int], unit: UnitName, memo: Memo) -> None:
+    """Write a memo; a file holds a number here, so the cause is a part of its name."""
+    for path in [path for path in run if path.startswith(f"{MEMO}{unit}/")]:
+        del run[path]
+    run[f"{MEMO}{unit}/{memo.cause or ''}"] = memo.revision
+
+
+def memos_of(run: dict[str, int]) -> dict[UnitName, Memo]:
+    """Return the memos that an earlier agent left in /run/synod."""
+    found = [(path.split("/"), revision) for path, revision in run.items() if path.startswith(MEMO)]
+    return {
+        UnitName(words[1]): Memo(revision=revision, cause=UnitName(words[2]) if words[2] else None)
+        for words, revision in found
+    }

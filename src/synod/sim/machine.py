@@ -17,7 +17,7 @@ from synod.ledger.membership import Configuration
 from synod.model.spec import UnitSpec
 from synod.sim.agent import Agent
 from synod.sim.clock import Clock, Dice, DriftingClock, Timekeeper
-from synod.sim.definitions import STOP, UP, Behaviour, UnitFiles, gates_of, units_below
+from synod.sim.definitions import STOP, UP, Behaviour, UnitFiles, gates_of, memos_of, units_below
 from synod.sim.disk import Disk
 from synod.sim.fuse import Fuse
 from synod.sim.network import Network
@@ -133,10 +133,7 @@ class Machine:
         self.is_agent_wanted, self.is_going_down, self.is_reexecuting = True, False, False
         services, delay = self.services, self.dice.between(20, 300) * USEC_PER_MSEC
         self.start_agent_later(delay)
-        self.clock.after(
-            self.dice.between(20, 300) * USEC_PER_MSEC,
-            lambda: self._boot_units(services),
-        )
+        self.clock.after(self.dice.between(20, 300) * USEC_PER_MSEC, lambda: self._boot_units(services))
 
     def _new_services(self) -> ServiceManager:
         return ServiceManager(self.clock, self.files, self.behaviours, self)
@@ -226,6 +223,7 @@ class Machine:
             gates=gates_of(self.run),
             up_files=units_below(self.run, UP),
             stops=units_below(self.run, STOP),
+            memos=memos_of(self.run),
             growth_bytes_min=self.growth_bytes_min,
         )
         self.agent = Agent(self, node, self.clock, self.dice, self._network)

@@ -18,6 +18,7 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.ids import Epoch, UnitName, is_unit_name
+from synod.model.unit import Memo
 from synod.systemd.paths import Paths
 
 GRANT_BYTES_MAX: Final = 4096
@@ -59,7 +60,7 @@ class GateFiles:
         self._paths = paths
         self._known: dict[str, _Written] = {}
         """What this agent has written, or taken over from the one before it, by path."""
-        self._folders = (paths.grants, paths.environments, paths.up, paths.stops)
+        self._folders = (paths.grants, paths.environments, paths.up, paths.stops, paths.memos)
         self._folder_marks: deque[list[tuple[int, ...]]] = deque(maxlen=2)
         """At the last two listings: a change right after the first may have got the same time stamp."""
         self._unsampled: list[str] = []
@@ -117,6 +118,19 @@ class GateFiles:
     def stops(self) -> tuple[UnitName, ...]:
         """Return the units whose stop jobs are the cluster's own, by name."""
         return tuple(_list(self._paths.stops))
+
+    def write_memo(self, unit: UnitName, memo: Memo) -> None:
+        """Leave a memo for the next agent of this boot."""
+        self._write(_entry(self._paths.memos, unit), f"revision={memo.revision}\ncause={memo.cause or ''}\n")
+
+    def memos(self) -> dict[UnitName, Memo]:
+        """Return the memos by name; one that is damaged says that nothing was done."""
+        return {unit: _read_memo(path) for unit, path in _list(self._paths.memos).items()}
+
+    def remove_memos(self) -> None:
+        """Forget all memos: their revisions mean nothing in another cluster."""
+        for path in _list(self._paths.memos).values():
+            self._remove(path)
 
     def write_lease(self) -> None:
         """Let granted exclusive units start."""
@@ -278,11 +292,20 @@ def _text(path: Path) -> str | None:
         return None
 
 
+def _fields(path: Path) -> dict[str, str]:
+    return dict(line.split("=", 1) for line in (_text(path) or "").splitlines() if "=" in line)
+
+
+def _read_memo(path: Path) -> Memo:
+    fields = _fields(path)
+    revision, cause = fields.get("revision", ""), fields.get("cause", "")
+    if not revision.isdecimal():
+        return Memo()
+    return Memo(revision=int(revision), cause=UnitName(cause) if is_unit_name(cause) else None)
+
+
 def _read_grant(unit: UnitName, path: Path) -> Grant | None:
-    text = _text(path)
-    if text is None:
-        return None
-    fields = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
+    fields = _fields(path)
     epoch, instance, incarnation = (fields.get(key, "") for key in ("epoch", "instance", "incarnation"))
     if not (epoch.isdecimal() and instance.isdecimal() and incarnation):
         return None

@@ -49,6 +49,11 @@ class Paths:
         return self.runtime / "stop"
 
     @property
+    def memos(self) -> Path:
+        """One file for each unit with Instances=all: how far this node is with it."""
+        return self.runtime / "memo"
+
+    @property
     def lease(self) -> Path:
         """Exists while this node holds its lease: the second condition of exclusive units."""
         return self.runtime / "lease"
