@@ -110,12 +110,11 @@ def test_a_condition_skips_the_database_on_the_best_node() -> None:
 
 
 def test_the_agent_of_the_best_node_was_away_when_all_was_started() -> None:
-    """The next one takes the word for carried out: the database stays down there."""
     world = cluster(EVERYWHERE, PRIMARY)
     measure(world, a=10, b=30, c=20)
     world["b"].kill_agent()
     world.systemctl("a", "start", u("db-primary"))
-    becomes(world, lambda: where(world, "db-primary") in ("a", "c"), "another one is promoted")
+    becomes(world, lambda: (where(world, "db"), where(world, "db-primary")) == ("abc", "b"), "b catches up")
 
 
 @of_both_kinds

@@ -18,6 +18,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import Extend, Reply
+from synod.engine.fall import earlier, falling
 from synod.engine.messages import Barrier, BarrierDone
 from synod.engine.readiness import Readiness
 from synod.ledger.core import LogCore
@@ -100,6 +101,11 @@ class Barriers:
         """Whether this node is stopping what depends on a provider."""
         return any(served.unit == unit for served in self._served.values())
 
+    def resume(self, unit: UnitName) -> None:
+        """Note that a unit is up and may be, whoever has started it: its next stop has another cause."""
+        if self.paused.get(unit) not in self.going and not self._desk.is_being_stopped(unit):
+            self.paused.pop(unit, None)
+
     # The provider's side
 
     def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:
@@ -157,7 +163,8 @@ class Barriers:
         The log may be ahead of what this node has heard of it: who has such a unit is asked as well.
         """
         state, nodes = self._desk.state, dict[NodeName, None]()
-        for name in (*self._dependants(own.unit), *(self._earlier(own.unit) if own.is_restart else ())):
+        restarted = earlier(self._desk, own.unit) if own.is_restart else ()
+        for name in (*self._dependants(own.unit), *restarted):
             row = state.rows.get(name)
             if row is None:
                 continue
@@ -185,49 +192,20 @@ class Barriers:
 
     def _dependants(self, unit: UnitName) -> list[UnitName]:
         """List what has to be down before the unit: what goes with it, or comes after it and stops too."""
-        falling = self._falling(unit)
+        fallen = falling(self._desk, unit)
         later = [
             name
             for name in self._desk.state.edges.before.get(unit, {})
-            if name not in falling
+            if name not in fallen
             and (self._desk.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
         ]
-        return [*falling, *later]
+        return [*fallen, *later]
 
     def _is_restarted_by(self, unit: UnitName, name: UnitName) -> bool:
         """Whether one unit restarts because of another one, as the node of either knows."""
         own = self._own.get(name)
-        is_head = own is not None and own.is_restart and unit in self._earlier(name)
+        is_head = own is not None and own.is_restart and unit in earlier(self._desk, name)
         return is_head or (unit, name) in self._restarts.values()
-
-    def _falling(self, unit: UnitName) -> dict[UnitName, int]:
-        """List what goes down with the unit, and not after it."""
-        edges = self._desk.state.edges
-        needing, companions = edges.needed_by.get(unit, {}), edges.stopped_with.get(unit)
-        if not companions:
-            return needing
-        ground = self.ground(unit)
-        return needing | {name: count for name, count in companions.items() if name not in ground}
-
-    def _earlier(self, unit: UnitName) -> list[UnitName]:
-        """List what goes down with the unit, but after it."""
-        companions = self._desk.state.edges.stopped_with.get(unit)
-        if not companions:
-            return []
-        ground = self.ground(unit)
-        return [name for name in companions if name in ground]
-
-    def ground(self, unit: UnitName) -> dict[UnitName, None]:
-        """Name all that the unit stands on, at any remove: what it comes after or needs stops after it."""
-        found, ahead = dict[UnitName, None](), [unit]
-        while ahead:
-            name = ahead.pop()
-            spec = self._desk.spec(name)
-            needed = (*spec.needed, *spec.requires_any) if spec is not None else ()
-            below = (*self._desk.state.edges.after.get(name, ()), *needed)
-            ahead += [one for one in below if one not in found]
-            found |= dict.fromkeys(below)
-        return found
 
     def announced(self, peer: NodeName) -> None:
         """Ask a peer again that can answer from now on."""
@@ -295,7 +273,7 @@ class Barriers:
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[desk.run("stop", target.unit)] = None
                 self.felled[message.unit] = desk.now
-        for name in self._falling(message.unit):
+        for name in falling(self._desk, message.unit):
             if desk.seen(name).is_still and not desk.may_be_starting(name):
                 continue  # it is down, or waits at its closed gate
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
@@ -364,20 +342,20 @@ class Barriers:
         seen = self._desk.seen(unit)
         if seen.is_down and not seen.is_populated and seen.job in ("", "start"):
             return False
-        if unit in self._falling(provider):
+        if unit in falling(self._desk, provider):
             is_later = unit in self._desk.state.edges.before.get(provider, {})
             return is_later or not self._is_leading(unit, provider)
         return seen.job == "stop" or seen.active == "deactivating" or self._desk.grant(unit) is not None
 
     def _stop_again(self, served: _Served, units: list[UnitName]) -> None:
         """Repeat the stop of dependants whose stop job failed, or was cancelled by somebody's start job."""
-        falling = self._falling(served.unit)
+        fallen = falling(self._desk, served.unit)
         for name in units:
             seen = self._desk.seen(name)
             is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
             own = self._own[name] if self._is_leading(name, served.unit) else None
             has_job = own is not None and own.client != NOBODY and bool(seen.job or not own.is_answered)
-            is_ours = name in falling or self._desk.is_stopping  # then the keeper makes no jobs
+            is_ours = name in fallen or self._desk.is_stopping  # then the keeper makes no jobs
             is_due = is_ours and not is_stopping and not has_job and name not in self._desk.defiant
             if is_due and not seen.is_unclear and self._may_stop(name):
                 self.paused[name] = served.unit
@@ -396,7 +374,7 @@ class Barriers:
 
     def _restart_earlier(self, unit: UnitName) -> None:
         """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
-        for name in self._earlier(unit):
+        for name in earlier(self._desk, unit):
             if self._desk.seen(name).is_up:
                 self._restarts[self._desk.run("restart", name)] = (name, unit)
                 # Told before the answer to the barrier: the provider waits for it from now on.

@@ -219,7 +219,7 @@ class Clients:
     def _is_idle(self, unit: UnitName) -> bool:
         """Whether saying "start" would change anything."""
         rows = self._desk.state.rows
-        if unit not in rows or rows[unit].spec is None or holder(rows, unit) is not None:
+        if unit not in rows or rows[unit].spec is None:
             return True
         for name in pulled_in(rows, unit):
             row = rows[name]
@@ -228,7 +228,7 @@ class Clients:
                 if row.spec is None or row.spec.is_exclusive
                 else not self._readiness.is_up(name)
             )
-            if is_idle:
+            if is_idle or holder(rows, name) is not None:
                 return True
         return False
 

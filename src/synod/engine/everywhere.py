@@ -41,10 +41,6 @@ class Everywhere:
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
-        self._carry_out(unit)
-        self._remember(unit)
-
-    def _carry_out(self, unit: UnitName) -> None:
         row, seen = self._desk.row(unit), self._desk.seen(unit)
         spec = self._desk.spec(unit)
         here = self._desk.state.nodes.get(self._desk.me)
@@ -62,9 +58,14 @@ class Everywhere:
             # With a number in this node's own annotation even an automatic restart waits for a grant.
             is_open = False
         self._gates.set(unit, Grant(instance=0, node=self._desk.me, epoch=EPOCH_NONE), is_open=is_open)
-        if not self._desk.is_settled or seen.is_unclear:
-            return
-        may_start = is_open and self._judge.may_start(unit)
+        if self._desk.is_settled and not seen.is_unclear:
+            may_start = is_open and self._judge.may_start(unit)
+            self._carry_out(unit, handled, is_stopped=is_stopped, may_start=may_start)
+        self._remember(unit)
+
+    def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
+        """Do what was said after the revision ``handled``, or is left from the boot or a barrier."""
+        row, seen = self._desk.row(unit), self._desk.seen(unit)
         if unit in self._at_boot and may_start:
             del self._at_boot[unit]
             self._asked[self._desk.run("start", unit)] = unit
@@ -87,6 +88,8 @@ class Everywhere:
             self._asked[self._desk.run("start", unit)] = unit
         elif seen.is_up:
             self._wishes[unit] = row.revision
+            if may_start:
+                self._barriers.resume(unit)
 
     def _memo(self, unit: UnitName) -> Memo:
         return self._memos.get(unit, _NOTHING)
@@ -96,9 +99,9 @@ class Everywhere:
         desk, known = self._desk, self._memo(unit)
         job = desk.seen(unit).job
         is_starting = desk.is_being_started(unit) and job != "start"
-        is_open = is_starting or (desk.is_being_stopped(unit) and job != "stop")
+        is_unsure = is_starting or (desk.is_being_stopped(unit) and job != "stop")
         memo = Memo(
-            revision=known.revision if is_open else self._wishes.get(unit, known.revision),
+            revision=known.revision if is_unsure else max(self._wishes.get(unit, known.revision), 0),
             cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
         )
         if memo != known:

@@ -202,6 +202,8 @@ class Keeper:
                 course.is_overdue = True
             course.was_tried = course.was_tried or seen.is_up or unit in self._desk.gates
             course.was_up = course.was_up or seen.is_up
+            if seen.is_up and unit in self._barriers.paused and self._judge.may_start(unit):
+                self._barriers.resume(unit)
 
     def _take_down(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         self._stop(unit, course, seen)

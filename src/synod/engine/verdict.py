@@ -13,6 +13,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import NO_UNIT, Desk
+from synod.engine.fall import ground
 from synod.engine.places import Places
 from synod.engine.readiness import Readiness
 from synod.model.command import Desired, NodeState
@@ -128,7 +129,7 @@ class Judge:
         cause, edges = self._barriers.paused.get(unit), self._desk.state.edges
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
             return False
-        if unit in self._barriers.ground(cause):
+        if unit in ground(self._desk, cause):
             return False
         row = self._desk.row(cause)
         is_free = row.spec is not None and not row.spec.is_exclusive

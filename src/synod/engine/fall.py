@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What goes down with a unit, by the adopted specs, and whether before it or after it."""
+
+from synod.base.ids import UnitName
+from synod.engine.desk import Desk
+
+
+def falling(desk: Desk, unit: UnitName) -> dict[UnitName, int]:
+    """List what goes down with the unit, and not after it."""
+    edges = desk.state.edges
+    needing, companions = edges.needed_by.get(unit, {}), edges.stopped_with.get(unit)
+    if not companions:
+        return needing
+    below = ground(desk, unit)
+    return needing | {name: count for name, count in companions.items() if name not in below}
+
+
+def earlier(desk: Desk, unit: UnitName) -> list[UnitName]:
+    """List what goes down with the unit, but after it."""
+    companions = desk.state.edges.stopped_with.get(unit)
+    if not companions:
+        return []
+    below = ground(desk, unit)
+    return [name for name in companions if name in below]
+
+
+def ground(desk: Desk, unit: UnitName) -> dict[UnitName, None]:
+    """Name all that the unit stands on, at any remove: what it comes after or needs stops after it."""
+    found, ahead = dict[UnitName, None](), [unit]
+    while ahead:
+        name = ahead.pop()
+        spec = desk.spec(name)
+        needed = (*spec.needed, *spec.requires_any) if spec is not None else ()
+        below = (*desk.state.edges.after.get(name, ()), *needed)
+        ahead += [one for one in below if one not in found]
+        found |= dict.fromkeys(below)
+    return found

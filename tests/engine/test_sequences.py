@@ -1,0 +1,104 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""One command after the other, each when all is at rest: nothing is left over from an earlier one.
+
+The matrix of test_conformance plays single events. Here every run of a unit is counted against a model of
+systemd.unit(5), with the intended difference that what went down with its provider comes back with it.
+"""
+
+import itertools
+from dataclasses import dataclass, field
+from typing import Final
+
+import pytest
+from scenario import SEC, cluster, on, synodctl, systemctl, u, where
+
+from synod.engine.requests import StartUnits
+from synod.sim.clock import Dice
+
+HOMES: Final = {"db": "b", "web": "c"}
+COMMANDS: Final = tuple(itertools.product(("start", "stop", "restart", "crash", "kill agent"), HOMES))
+PAIRS: Final = (
+    *itertools.product(("requires", "binds_to", "part_of", "wants"), ("", "web")),
+    ("requires", "db"),
+    ("binds_to", "db"),
+)
+"""The key, and which unit has Instances=all. The stop of one instance of such a provider is no word in the
+log, which PartOf= and Wants= go by: these two do not follow the model there.
+"""
+
+
+@dataclass
+class Model:
+    """What is up, and how often it was started; web comes after db, and names it by ``key``."""
+
+    key: str
+    up: dict[str, bool] = field(default_factory=lambda: dict.fromkeys(HOMES, False))
+    runs: dict[str, int] = field(default_factory=lambda: dict.fromkeys(HOMES, 0))
+    is_web_waiting: bool = False
+
+    def start(self, name: str) -> None:
+        if name == "web" and self.key != "part_of":
+            self.start("db")
+        if self.up[name]:
+            return
+        self.up[name], self.runs[name] = True, self.runs[name] + 1
+        was_waiting, self.is_web_waiting = self.is_web_waiting, False
+        if name == "db" and was_waiting:
+            self.start("web")
+
+    def stop(self, name: str) -> None:
+        if name == "db" and self.up["db"] and self.up["web"] and self.key != "wants":
+            self.up["web"], self.is_web_waiting = False, True
+        self.up[name] = False
+
+    def do(self, verb: str, name: str) -> None:
+        if verb == "crash" and (name == "web" or self.key != "binds_to"):
+            self.runs[name] += 1
+            return
+        if verb in ("stop", "restart", "crash"):
+            self.stop(name)
+        if verb in ("start", "restart", "crash"):
+            self.start(name)
+
+
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(("key", "everywhere"), PAIRS)
+def test_each_command_does_what_it_says_and_no_more(key: str, everywhere: str, seed: int) -> None:
+    keys = {name: {"instances": None if name == everywhere else 1, "failure_limit": 100} for name in HOMES}
+    world = cluster(on("db", "b", **keys["db"]), on("web", "c", after="db", **{key: "db"}, **keys["web"]))
+    model, dice, typed = Model(key), Dice(key, everywhere, seed), list[str]()
+    for _ in range(16):
+        verb, name = COMMANDS[dice.below(len(COMMANDS))]
+        if verb == "crash" and (name == everywhere or not model.up[name]):
+            continue  # only what has a grant is recovered
+        typed.append(f"{verb} {name}")
+        if verb == "crash":
+            world[HOMES[name]].services.crash(u(name))
+        elif verb == "kill agent":
+            world[HOMES[name]].kill_agent()
+        else:
+            assert systemctl(world, HOMES[name], verb, name).status == 0, typed
+        model.do(verb, name)
+        world.run(2 * SEC)
+        runs = {name: world[home].services.runs(u(name)) for name, home in HOMES.items()}
+        assert ({name: bool(where(world, name)) for name in HOMES}, runs) == (model.up, model.runs), typed
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_unit_that_was_started_by_hand_after_its_provider_s_stop_can_be_stopped(instances: int) -> None:
+    """Its stop was taken for the provider's doing once more, and it was started again."""
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=instances))
+    for verb, name in (("start", "web"), ("stop", "db"), ("start", "web"), ("stop", "web")):
+        assert systemctl(world, HOMES[name], verb, name).status == 0
+        world.run(2 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "")
+
+
+def test_a_start_brings_back_a_provider_that_went_down_as_part_of_another_unit() -> None:
+    web, app = on("web", "c", part_of="db", after="db"), on("app", "a", requires="web", after="web")
+    world = cluster(on("db", "b"), web, app)
+    for node, verb, name in (("b", "start", "db"), ("a", "start", "app"), ("b", "stop", "db")):
+        systemctl(world, node, verb, name)
+        world.run(2 * SEC)
+    assert synodctl(world, "b", StartUnits(unit=u("app"), is_waiting=True)).status == 0
+    assert (where(world, "db"), where(world, "web"), where(world, "app")) == ("", "c", "a")
