@@ -84,13 +84,15 @@ def test_each_command_does_what_it_says_and_no_more(key: str, everywhere: str, s
         assert ({name: bool(where(world, name)) for name in HOMES}, runs) == (model.up, model.runs), typed
 
 
+@pytest.mark.parametrize("pause", [0, 2 * SEC])
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_unit_that_was_started_by_hand_after_its_provider_s_stop_can_be_stopped(instances: int) -> None:
+def test_what_was_started_by_hand_after_its_provider_can_be_stopped(instances: int, pause: int) -> None:
     """Its stop was taken for the provider's doing once more, and it was started again."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=instances))
     for verb, name in (("start", "web"), ("stop", "db"), ("start", "web"), ("stop", "web")):
         assert systemctl(world, HOMES[name], verb, name).status == 0
-        world.run(2 * SEC)
+        world.run(pause)
+    world.run(2 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("b", "")
 
 

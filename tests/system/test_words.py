@@ -136,3 +136,28 @@ def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_dependa
         cluster.ok("node1", "systemctl", "stop", "store.service", "user.service")
         stopped = cluster.last("node1", "user.service", STOPPED)
         assert asked < stopped <= cluster.last("node1", "store.service", STOPPING)
+
+
+def test_what_was_started_by_hand_after_its_provider_s_stop_can_be_stopped(cluster: Cluster) -> None:
+    user = f"[X-Synod]\nNodes=node2\nRequires=one.service\nAfter=one.service\n{SERVICE}"
+    with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
+        cluster.ok("node2", "systemctl", "start", "user.service")
+        cluster.ok("node1", "systemctl", "stop", "one.service")
+        cluster.ok("node2", "systemctl", "start", "user.service")
+        cluster.ok("node2", "systemctl", "stop", "user.service")
+        assert cluster.show("user.service", "node2")["desired"] == "stopped"
+
+
+def test_what_runs_everywhere_is_not_forgotten_with_an_agent(cluster: Cluster) -> None:
+    """Neither that it went down with its provider, nor a word from the time without one."""
+    user = f"[X-Synod]\nInstances=all\nRequires=one.service\nAfter=one.service\n{SERVICE}"
+    with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
+        cluster.ok("node1", "synodctl", "start", "--wait", "user.service")
+        cluster.ok("node1", "systemctl", "stop", "one.service")
+        cluster.ok("node2", "systemctl", "restart", "synod.service")
+        cluster.ok("node1", "systemctl", "start", "one.service")
+        cluster.wait(lambda: cluster.active("user.service") == list(NODES), "it is back on all nodes")
+        cluster.ok("node2", "systemctl", "stop", "synod.service")
+        cluster.ok("node1", "synodctl", "stop", "user.service")
+        cluster.ok("node2", "systemctl", "start", "synod.service")
+        cluster.wait(lambda: not cluster.active("user.service"), "it is stopped on all nodes")

@@ -101,11 +101,6 @@ class Barriers:
         """Whether this node is stopping what depends on a provider."""
         return any(served.unit == unit for served in self._served.values())
 
-    def resume(self, unit: UnitName) -> None:
-        """Note that a unit is up and may be, whoever has started it: its next stop has another cause."""
-        if self.paused.get(unit) not in self.going and not self._desk.is_being_stopped(unit):
-            self.paused.pop(unit, None)
-
     # The provider's side
 
     def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:

@@ -88,8 +88,6 @@ class Everywhere:
             self._asked[self._desk.run("start", unit)] = unit
         elif seen.is_up:
             self._wishes[unit] = row.revision
-            if may_start:
-                self._barriers.resume(unit)
 
     def _memo(self, unit: UnitName) -> Memo:
         return self._memos.get(unit, _NOTHING)

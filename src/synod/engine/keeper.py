@@ -64,6 +64,8 @@ class Keeper:
     def look(self, unit: UnitName) -> None:
         """Bring one unit of this node nearer to what is wanted."""
         spec = self._desk.spec(unit)
+        if unit in self._barriers.paused and self._is_back(unit):
+            del self._barriers.paused[unit]
         if spec is None or unit not in self._desk.specs:
             self._part(unit)
         elif spec.is_exclusive:
@@ -71,6 +73,12 @@ class Keeper:
         else:
             self.everywhere.look(unit)
         self._exports.look(unit)
+
+    def _is_back(self, unit: UnitName) -> bool:
+        """Whether what went down with a provider runs again, whoever has started it."""
+        seen = self._desk.seen(unit)
+        is_going = self._desk.is_own_stop(unit) or self._barriers.paused[unit] in self._barriers.going
+        return not (seen.is_down or seen.is_unclear or is_going) and self._judge.may_start(unit)
 
     def _part(self, unit: UnitName) -> None:
         """Let go of a unit that is masked, or not annotated here any more, once nothing of it runs.
@@ -202,8 +210,6 @@ class Keeper:
                 course.is_overdue = True
             course.was_tried = course.was_tried or seen.is_up or unit in self._desk.gates
             course.was_up = course.was_up or seen.is_up
-            if seen.is_up and unit in self._barriers.paused and self._judge.may_start(unit):
-                self._barriers.resume(unit)
 
     def _take_down(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         self._stop(unit, course, seen)

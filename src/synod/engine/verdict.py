@@ -401,9 +401,9 @@ class Judge:
         """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
         spec = self._desk.spec(unit)
         is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
-        return is_bound or self.is_taken_along(unit)
+        return is_bound or self.is_taken_along(unit, is_running=True)
 
-    def is_taken_along(self, unit: UnitName) -> bool:
+    def is_taken_along(self, unit: UnitName, *, is_running: bool = False) -> bool:
         """Whether a provider that goes down takes the unit along, or the unit's start."""
         spec = self._desk.spec(unit)
         if unit in self._barriers.paused or spec is None:
@@ -413,7 +413,9 @@ class Judge:
         needed = spec.needed
         if not self._barriers.going.isdisjoint(needed):
             return True
-        felled = [self._barriers.felled[name] for name in needed if name in self._barriers.felled]
+        # Of a start that was called off there may be news when the provider is back; a stop asks at once.
+        late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
+        felled = [self._barriers.felled[name] for name in late if name in self._barriers.felled]
         if felled and max(felled) + NEWS_USEC > self._desk.now:
             return True
         ending = self._desk.ending  # an earlier agent may have begun this
