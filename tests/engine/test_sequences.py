@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import pytest
-from scenario import SEC, cluster, on, synodctl, systemctl, u, where
+from scenario import SEC, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits
+from synod.model.command import Desired
 from synod.sim.clock import Dice
 
 HOMES: Final = {"db": "b", "web": "c"}
@@ -90,10 +91,11 @@ def test_what_was_started_by_hand_after_its_provider_can_be_stopped(instances: i
     """Its stop was taken for the provider's doing once more, and it was started again."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=instances))
     for verb, name in (("start", "web"), ("stop", "db"), ("start", "web"), ("stop", "web")):
-        assert systemctl(world, HOMES[name], verb, name).status == 0
+        assert world.wait(world.systemctl(HOMES[name], verb, u(name))).status == 0
         world.run(pause)
     world.run(2 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("b", "")
+    assert (row(world, "web").desired is Desired.STOPPED) == (instances == 1), "of one instance: no wish"
 
 
 def test_a_start_brings_back_a_provider_that_went_down_as_part_of_another_unit() -> None:
