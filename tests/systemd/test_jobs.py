@@ -95,6 +95,16 @@ async def test_jobs_go_aside_of_their_full_lane_and_keep_their_order(is_urgent):
     await end(jobs, runs[1:], "/aside/2", "/aside/3", "/job/4")
 
 
+async def test_no_job_goes_aside_before_the_calls_of_its_lane_are_answered():
+    """The bus keeps no order between two connections."""
+    jobs, reply = Jobs(1), asyncio.Event()
+    runs = [run(jobs, 1, reply), run(jobs, 2)]
+    await settle()
+    assert jobs.waiting == 0
+    reply.set()
+    await end(jobs, runs, "/job/1", "/aside/2")
+
+
 async def test_a_caller_that_gives_up_keeps_its_place_until_the_job_is_gone():
     jobs = Jobs(outstanding_max=1)
     first = run(jobs, 1)

@@ -51,11 +51,26 @@ class _Lane:
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     aside: int = 0
     """Those that wait for their turn beside the lane; later ones do not pass them."""
+    calls: int = 0
+    """Those of the agent's own connection that are not answered; another connection could pass them."""
+    answered: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def at_once(self, enqueue: Enqueue) -> str:
+        self.calls += 1
+        self.answered.clear()
+        try:
+            return await enqueue()
+        finally:
+            self.calls -= 1
+            if not self.calls:
+                self.answered.set()
 
     async def in_turn(self, enqueue: Enqueue) -> str:
         self.aside += 1
         try:
             async with self.turn:
+                if self.calls:
+                    await self.answered.wait()
                 return await enqueue()
         finally:
             self.aside -= 1
@@ -90,7 +105,7 @@ class Jobs:
         if lane.aside or not lane.room:
             return await self._follow(lambda: lane.in_turn(aside), lambda: None)
         lane.room -= 1
-        return await self._follow(enqueue, lane.release)
+        return await self._follow(lambda: lane.at_once(enqueue), lane.release)
 
     async def _follow(self, enqueue: Enqueue, release: Callable[[], None]) -> JobResult:
         self._asking += 1
