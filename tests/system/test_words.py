@@ -149,7 +149,7 @@ def test_what_was_started_by_hand_after_its_provider_s_stop_can_be_stopped(clust
 
 
 def test_what_runs_everywhere_is_not_forgotten_with_an_agent(cluster: Cluster) -> None:
-    """Neither that it went down with its provider, nor a word from the time without one."""
+    """Not that it went down with its provider, nor which words were carried out and which were not."""
     user = f"[X-Synod]\nInstances=all\nRequires=one.service\nAfter=one.service\n{SERVICE}"
     with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
         cluster.ok("node1", "synodctl", "start", "--wait", "user.service")
@@ -157,7 +157,28 @@ def test_what_runs_everywhere_is_not_forgotten_with_an_agent(cluster: Cluster) -
         cluster.ok("node2", "systemctl", "restart", "synod.service")
         cluster.ok("node1", "systemctl", "start", "one.service")
         cluster.wait(lambda: cluster.active("user.service") == list(NODES), "it is back on all nodes")
+        cluster.ok("node3", "systemctl", "stop", "user.service")
+        cluster.ok("node3", "systemctl", "restart", "synod.service")
+        cluster.settle()
+        assert cluster.systemctl("node3", "start", "one.service") == 0  # its answer needs all units read
+        assert cluster.property("node3", "user.service", "Job") == ""
+        assert cluster.active("user.service") == ["node1", "node2"]
         cluster.ok("node2", "systemctl", "stop", "synod.service")
         cluster.ok("node1", "synodctl", "stop", "user.service")
         cluster.ok("node2", "systemctl", "start", "synod.service")
         cluster.wait(lambda: not cluster.active("user.service"), "it is stopped on all nodes")
+
+
+def test_a_command_that_ended_while_there_was_no_agent_is_not_run_again(cluster: Cluster) -> None:
+    """PID 1 has forgotten it by then; its hold tells the next agent that there was a start."""
+    script = "echo ran >>/run/once; until rm /run/once.end; do sleep 0.1; done"
+    once = f"[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/sh -c '{script}'\n"
+    with cluster.units({"once.service": once}):
+        cluster.ok("node1", "synodctl", "start", "once.service")
+        cluster.wait(lambda: cluster.run("node2", "test", "-e", "/run/once").returncode == 0, "it runs")
+        cluster.ok("node2", "systemctl", "stop", "synod.service")
+        cluster.ok("node2", "touch", "/run/once.end")
+        cluster.wait(lambda: cluster.property("node2", "once.service", "SubState") == "dead", "it is over")
+        cluster.ok("node2", "systemctl", "start", "synod.service")
+        cluster.wait(lambda: not cluster.rows()["once.service"]["placed_on"], "its grant is given back")
+        assert cluster.ok("node2", "cat", "/run/once").split() == ["ran"]
