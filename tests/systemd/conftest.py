@@ -119,8 +119,6 @@ class FakeSystemd:
         self.connection._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 22)
         await self.connection.connect()
         self.connection.add_message_handler(self.handle)
-        ended = asyncio.ensure_future(self.connection.disconnected())
-        ended.add_done_callback(lambda future: future.cancelled() or future.exception())
         await self.connection.request_name(NAME)
 
     def leave(self) -> None:

@@ -167,6 +167,13 @@ async def test_a_bus_that_does_not_exist_yet_is_waited_for(daemon):
     await asyncio.wait((running,))
 
 
+async def test_a_second_connection_leaves_nothing_behind(bus, systemd):
+    before = asyncio.all_tasks()
+    async with bus.passing() as other:
+        assert await ask(other, "Echo", "in passing") == "in passing"
+    assert asyncio.all_tasks() == before
+
+
 async def test_a_second_connection_that_cannot_be_made_is_a_definite_error(bus, systemd, tmp_path):
     (tmp_path / "bus").unlink()
     with pytest.raises(NotConnectedError, match="no second connection"):

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import ast
+import asyncio
+import gc
 from pathlib import Path
 
 import pytest
 
 import synod
-from synod.systemd.shim import Connection, Variant, plain
+from synod.systemd.shim import Connection, Message, Variant, plain
 
 
 def test_only_the_shim_imports_a_library():
@@ -32,6 +34,18 @@ async def test_a_connection_can_be_closed_in_any_state(daemon):
     await connection.connect()
     connection.disconnect()
     connection.close()
+
+
+async def test_a_write_that_fails_unwatched_is_no_traceback_in_the_journal(daemon, caplog):
+    connection = Connection(daemon.address, needs_unix_fds=False)
+    await connection.connect()
+    daemon.kill()
+    connection.send(Message.new_signal("/a", "a.b", "C"))
+    await asyncio.wait((connection.ended,))
+    connection.close()
+    del connection
+    gc.collect()
+    assert "never retrieved" not in caplog.text
 
 
 async def test_an_absent_bus_is_an_os_error(tmp_path):

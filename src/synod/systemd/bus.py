@@ -207,11 +207,9 @@ class Bus:
             async with asyncio.timeout(CONNECT_TIMEOUT_USEC / USEC_PER_SEC):
                 await connection.connect()
             connection.add_message_handler(self._received)
-            ended = asyncio.ensure_future(connection.disconnected())
-            ended.add_done_callback(lambda _: self._drop(connection))
-            ended.add_done_callback(_observe)
+            connection.ended.add_done_callback(lambda _: self._drop(connection))
             self._connection = connection
-            yield ended
+            yield connection.ended
         finally:
             self._drop(connection)
             connection.close()
@@ -324,18 +322,11 @@ class Bus:
                 self._pending[call.message.serial] = call.answered
                 call.was_sent = True
                 written = call.connection.send(call.message)
-                written.add_done_callback(_observe)
                 if not written.done():
                     await asyncio.wait((written, call.answered), return_when=asyncio.FIRST_COMPLETED)
             return await call.answered
         finally:
             self._pending.pop(call.message.serial, None)
-
-
-def _observe(future: asyncio.Future[Any]) -> None:
-    """Fetch the error of a write or of the connection: the disconnection is what gets reported."""
-    if not future.cancelled():
-        future.exception()
 
 
 def _as_error(answer: Message, member: str) -> SynodError:

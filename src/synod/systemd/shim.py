@@ -7,6 +7,7 @@ python-dbus-next spends ten times the CPU on signals, and neither fails a call t
 disconnect (see bus.py).
 """
 
+import asyncio
 import contextlib
 import os
 import socket
@@ -62,11 +63,16 @@ class Connection(MessageBus):
             self._stream.close()
             self._sock.close()
             raise
+        self.ended: asyncio.Future[None] = self._disconnect_future
+        """Done when the connection has ended, also by close()."""
+        self.ended.add_done_callback(_observe)
 
-    async def disconnected(self) -> None:
-        """Wait for the end of the connection; raises what ended it, if anything in particular did."""
+    def send(self, msg: Message) -> Any:
+        """Send a message; return a future that is done when it was written, or never will be."""
         library: Any = super()
-        await library.wait_for_disconnect()
+        written = library.send(msg)
+        written.add_done_callback(_observe)
+        return written
 
     async def _auth_readline(self) -> str:
         line = b""
@@ -87,6 +93,13 @@ class Connection(MessageBus):
         with contextlib.suppress(OSError):
             self._stream.close()
         self._sock.close()
+        self.ended.cancel()
+
+
+def _observe(future: asyncio.Future[None]) -> None:
+    """Fetch the error of a write or of the connection: the disconnection is what gets reported."""
+    if not future.cancelled():
+        future.exception()
 
 
 def plain(value: Any) -> Any:
