@@ -1,7 +1,30 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""No test is timed: a machine that is busy with other things finds no faults that are not there."""
+"""No test is timed, and none depends on what an earlier one has left to the garbage collector."""
 
+import gc
+import inspect
+from collections.abc import Generator
+
+import pytest
 from hypothesis import HealthCheck, settings
 
+# A machine that is busy with other things finds no faults that are not there.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    """Collect a test's futures when it is over.
+
+    One that is collected with an error logs a traceback, and formatting that calls ast.parse(). In the
+    middle of another ast.parse(), Python 3.11.2 answers with a SystemError (CPython issue 106905).
+    """
+    if not inspect.iscoroutinefunction(getattr(item, "function", None)):
+        return (yield)
+    gc.freeze()  # so that only what the test makes is searched
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.unfreeze()
