@@ -12,6 +12,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.boot import BootWishes
+from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
@@ -74,13 +75,10 @@ class Clients:
         self._mirrors = mirrors
         self._proposals = proposals
         self._waiting: dict[int, Waiting] = {}
-        self._passed: dict[UnitName, Waiting] = {}
-        """Gates that were open when they asked, of units that have not begun yet: their starts may still be
-        called off.
-        """
         self._met: dict[UnitName, Usec] = {}
         """When units came into the log that were not in it when this node began to follow it."""
         self._boot = BootWishes(desk, proposals)
+        self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self._judge_at = NEVER
         self._is_put_off = False
         self.touched: dict[UnitName, None] = {}
@@ -275,50 +273,14 @@ class Clients:
             one.is_resting = False
             if one.wish_at != NEVER:
                 self._wish_if_nobody_else(one)
-            if self._is_called_off(one):
-                self._call_off(one)
+            if self.call_offs.is_called_off(one):
+                self.call_offs.take_back(one)
+                self._end(one, ExitStatus.SUCCESS, "its start was called off")
             elif one.is_committed and self._desk.is_settled:
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:
                 self._show(one, "waiting for the cluster's log to accept the wish")
-        for unit, one in list(self._passed.items()):
-            is_off = one.is_dropped and self._is_called_off(one)
-            if is_off:
-                self._take_back(one)
-            if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
-                del self._passed[unit]
-
-    def _is_called_off(self, one: Waiting) -> bool:
-        """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
-        desk, seen = self._desk, self._desk.seen(one.unit)
-        if not isinstance(one.request, Place) or one.revision == 0 or seen.is_unclear:
-            return False
-        one.has_job = one.has_job or bool(seen.job)
-        is_ours = desk.is_own_stop(one.unit) or self._judge.is_taken_along(one.unit)
-        is_going = desk.is_stopping or desk.is_leaving or desk.yields(one.unit) or not desk.is_settled
-        is_let_go = one.unit not in desk.specs
-        if is_ours or is_going or is_let_go or self._keeper.is_open(one.unit):
-            one.has_job = False  # whatever has ended it was no word of anybody
-        if not one.has_job or not seen.is_gone:
-            one.is_read = False
-        elif not one.is_read:  # late news may tell of the start before this one
-            one.is_read = True
-            desk.doubt(one.unit)
-        return one.is_read and not desk.is_in_doubt(one.unit)
-
-    def _call_off(self, one: Waiting) -> None:
-        self._take_back(one)
-        self._end(one, ExitStatus.SUCCESS, "its start was called off")
-
-    def _take_back(self, one: Waiting) -> None:
-        """Take back the wish of a start that was called off before it began, unless others have it too."""
-        row = self._desk.row(one.unit)
-        if row.revision == one.revision and (self._desk.grant(one.unit) is not None or not row.grants):
-            wish = Wish(
-                unit=one.unit, desired=Desired.STOPPED, node=self._desk.me, revision=row.revision,
-                is_called_off=True,
-            )  # fmt: skip
-            self._proposals.put(wish, lambda _: None)
+        self.call_offs.look()
 
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
         match one.request:
@@ -328,7 +290,7 @@ class Clients:
                 return
             case Place() if self._keeper.is_open(one.unit):
                 self._keeper.passed(one.unit)
-                self._passed[one.unit] = one
+                self.call_offs.passed(one)
                 self._end(one, ExitStatus.SUCCESS, "")
                 return
             case Want() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(one.unit):
@@ -388,11 +350,6 @@ class Clients:
                 self._end(
                     one, ExitStatus.TIMEOUT, f"gave up waiting: {one.shown or 'no answer from the cluster'}"
                 )
-
-    def job_dropped(self, unit: UnitName) -> None:
-        """Note that a job was dropped; one that finds the gate closed again ends like any other."""
-        if unit in self._passed:
-            self._passed[unit].is_dropped = True
 
     def gone(self, client: int) -> bool:
         """Forget a client that hung up; its wish stays. Return whether it was waiting."""

@@ -161,7 +161,7 @@ class Node:
             case events.UnitSeen() | events.Looked() | events.JobDone() | events.SpecsLoaded():
                 self._digest_units(event)
             case events.JobDropped(unit=unit, is_late=is_late):
-                self._parts.clients.job_dropped(unit)
+                self._parts.clients.call_offs.job_dropped(unit)
                 self._parts.holds.job_dropped(unit, is_late=is_late)
             case (
                 events.PeerThought()
