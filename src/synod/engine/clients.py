@@ -113,7 +113,7 @@ class Clients:
         if not isinstance(request, StartUnits | StopUnits):
             self._desk.put(Extend(client=client, span=Usec(patience + ANSWER_USEC)))
         if self._is_of_own_start(request):
-            one.is_committed = True
+            one.is_committed, one.is_optional = True, self._is_optional(request)
         elif isinstance(request, Want):
             one.wish_at = Usec(self._desk.now + GATE_USEC)
         else:
@@ -166,6 +166,12 @@ class Clients:
         users = self._desk.state.edges.named_by.get(request.unit, {})
         mirrors = (mirror_of(request.unit), bound_of(request.unit))
         return any(map(self._desk.is_being_started, (*mirrors, *users)))
+
+    def _is_optional(self, request: Place | Want | StartUnits | StopUnits) -> bool:
+        """Whether nothing that is about to start here needs the provider that an await asks for."""
+        users = self._desk.state.edges.needed_by.get(request.unit, {})
+        is_needed = any(self._desk.is_being_started(name) or self._desk.seen(name).job for name in users)
+        return isinstance(request, Want) and not is_needed
 
     def _ask_at_boot(self, client: int, request: Place | Want) -> None:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
@@ -317,7 +323,7 @@ class Clients:
         elif verdict.prospect is Prospect.HOPELESS:
             self._end(one, ExitStatus.FAILURE, verdict.text)
         elif verdict.prospect is Prospect.WAITING:
-            self._show(one, verdict.text)
+            self._wait_on(one, verdict.text)
         elif isinstance(one.request, Place):
             spec = self._desk.spec(one.unit)
             if (spec is not None and spec.is_exclusive) and not self._readiness.exported(one.unit):
@@ -329,6 +335,13 @@ class Clients:
                 self._show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
             else:
                 self._end(one, ExitStatus.SUCCESS, "")
+
+    def _wait_on(self, one: Waiting, text: str) -> None:
+        """Say what a start waits for, unless that would hold up a recovery for nothing."""
+        if one.is_optional and not self._judge.is_rising(one.unit):
+            self._end(one, ExitStatus.FAILURE, text)
+        else:
+            self._show(one, text)
 
     def _end_away(self, one: Waiting, text: str) -> None:
         """Answer a start that another node has made."""

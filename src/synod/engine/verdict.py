@@ -134,7 +134,7 @@ class Judge:
         row = self._desk.row(cause)
         is_free = row.spec is not None and not row.spec.is_exclusive
         is_unheard = is_free and row.is_seen_up and not self._readiness.is_up(cause)
-        return is_unheard or self._is_rising(cause)
+        return is_unheard or self.is_rising(cause)
 
     def has_rival(self, unit: UnitName) -> bool:
         """Whether a unit that conflicts with one may be running."""
@@ -172,7 +172,8 @@ class Judge:
         cure = f"synodctl confirm-off {away[0]} --yes"
         return f"which may still run on {away[0]}; if that has no power: {cure}"
 
-    def _is_rising(self, unit: UnitName) -> bool:
+    def is_rising(self, unit: UnitName) -> bool:
+        """Whether a unit is not up, and may come up without a further word."""
         return not self._readiness.is_up(unit) and self._is_growing(unit)
 
     def _is_growing(self, unit: UnitName) -> bool:

@@ -20,6 +20,8 @@ class Waiting:
     deadline: Usec
     is_committed: bool = False
     """Whether the wish is in the log: before that, an old failure is no verdict."""
+    is_optional: bool = False
+    """Whether a start of the cluster's own has brought an await along that it can do without (Wants=)."""
     shown: str = ""
     """What it waits for."""
     told: str = ""
