@@ -11,10 +11,14 @@ from functools import partial
 import pytest
 from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
-from synod.base.ids import NodeName
+from synod.base.ids import Epoch, NodeName
+from synod.engine.course import inherited
 from synod.engine.effects import Effect, FeedFuse, Send
 from synod.engine.events import Event
 from synod.engine.requests import MoveTo, StopUnits
+from synod.model.command import Ending, Release
+from synod.model.memo import Memo
+from synod.model.spec import UnitSpec
 from synod.sim.machine import Machine
 from synod.sim.world import World
 
@@ -30,13 +34,32 @@ def pair(key: str = "requires", *, everywhere: str = "", is_up: bool = True) -> 
     return world
 
 
-def kill_after(world: World, last: int, patch: pytest.MonkeyPatch) -> list[Event]:
+def with_command(*, is_again: bool) -> World:
+    """Return a cluster in which db is a oneshot; one that has run before has left its hold behind."""
+    world = pair(is_up=False)
+    behave(world, "db", is_brief=True)
+    for verb in ("start", "stop") if is_again else ():
+        systemctl(world, "c", verb, "web")
+        world.run(SEC)
+    return world
+
+
+def running(*specs: UnitSpec, names: str) -> World:
+    world = cluster(*specs)
+    world.run(3 * SEC)
+    for name in names.split():
+        systemctl(world, "c", "start", name)
+    world.run(SEC)
+    return world
+
+
+def kill_after(world: World, last: int, patch: pytest.MonkeyPatch, nodes: str) -> list[Event]:
     """Kill whoever takes the step with that number, of those that are more than talk; they are listed."""
     step, taken = world.step, list[Event]()
 
     def counted(machine: Machine, event: Event) -> tuple[Effect, ...]:
         effects = step(machine, event)
-        if not all(isinstance(effect, Send | FeedFuse) for effect in effects):
+        if machine.name in nodes and not all(isinstance(effect, Send | FeedFuse) for effect in effects):
             taken.append(event)
             if len(taken) == last:
                 world.clock.after(0, machine.kill_agent)
@@ -57,6 +80,9 @@ class Case:
     prepare: Callable[[], World]
     happen: Callable[[World], object]
     ends: tuple[tuple[str, str], ...]
+    runs: tuple[int, int] | None = None
+    """How often db and web have been started in the end, where that is certain."""
+    victims: str = "abc"
 
 
 CASES = {
@@ -78,6 +104,27 @@ CASES = {
     "restart below what runs everywhere": Case(
         partial(pair, everywhere="web"), lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)
     ),
+    "start of what runs everywhere, on one node": Case(
+        partial(pair, everywhere="web", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
+        (("b", "c"),), (1, 1),
+    ),
+    # A gate that has lost its agent asks the next one, as a second start would.
+    "command": Case(
+        partial(with_command, is_again=False), lambda w: w.systemctl("c", "start", u("web")),
+        (("", "c"),), (1, 1), victims="ab",
+    ),
+    "command, once more": Case(
+        partial(with_command, is_again=True), lambda w: w.systemctl("c", "start", u("web")),
+        (("", "c"),), (2, 2), victims="ab",
+    ),
+    "restart of what it is part of": Case(
+        partial(running, on("db", "b"), on("web", "c", part_of="db"), names="db web"),
+        lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),), (2, 2),
+    ),
+    "OnFailure=": Case(
+        partial(running, on("db", "b", on_failure="web", failure_limit=0), on("web", "c"), names="db"),
+        lambda w: w["b"].services.crash(u("db")), (("", "c"),), (1, 1),
+    ),
 }  # fmt: skip
 
 
@@ -87,12 +134,48 @@ def test_an_agent_may_die_after_any_step(monkeypatch: pytest.MonkeyPatch, name: 
     while not is_over:
         last += 1
         world = case.prepare()
-        taken = kill_after(world, last, monkeypatch)
+        taken = kill_after(world, last, monkeypatch, case.victims)
         case.happen(world)
         world.run(12 * SEC)
         assert (where(world, "db"), where(world, "web")) in case.ends, taken[last - 1 : last]
+        runs = tuple(sum(world[node].services.runs(u(name)) for node in "abc") for name in ("db", "web"))
+        assert case.runs in (None, runs), taken[last - 1 : last]
         is_over = len(taken) < last
-    assert last > 10
+    assert last > 5
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -> None:
+    world = cluster(on("db", "a", instances=instances))
+    world["a"].enabled = [u("db")]
+    for machine in world.machines.values():
+        machine.power_cut()
+    world["a"].power_on()
+    world.run(5 * SEC)
+    world["a"].kill_agent()
+    world["b"].power_on()
+    world.run(10 * SEC)
+    assert where(world, "db") == "a"
+
+
+def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=None))
+    world["c"].enabled = [u("web")]
+    world["c"].power_cut()
+    world["c"].power_on()
+    world.run(5 * SEC)
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
+    systemctl(world, "b", "start", "db")
+    world.run(2 * SEC)
+    assert where(world, "web") == ""
+
+
+def test_a_memo_from_another_node_gives_back_no_grant() -> None:
+    """Two instances may have one epoch."""
+    ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=Ending.FAILED)
+    memos = {u("db"): Memo(ending=ending)}
+    assert inherited(NodeName("a"), {}, memos)[u("db")].ending == ending
+    assert inherited(NodeName("b"), {}, memos) == {}
 
 
 def test_a_command_that_was_done_while_no_agent_looked_is_not_done_again() -> None:

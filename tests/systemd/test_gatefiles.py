@@ -7,7 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.errors import StorageError
-from synod.model.unit import Memo
+from synod.model.command import Ending, Release
+from synod.model.memo import Memo
 from synod.systemd.gatefiles import SAMPLE_MAX, GateFiles, Grant
 from synod.systemd.paths import Paths
 
@@ -253,7 +254,11 @@ def test_the_files_of_an_earlier_agent_are_taken_over(files, paths):
 
 
 def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
-    memos = {"db.service": Memo(revision=7), "web.service": Memo(cause="db.service")}
+    ending = Release(unit="db.service", node="a", epoch=9, ending=Ending.FAILED, reason="two\nlines")
+    memos = {
+        "db.service": Memo(revision=7, ending=ending),
+        "web.service": Memo(cause="db.service", is_owed=True),
+    }
     for unit, memo in memos.items():
         files.write_memo(unit, memo)
     assert GateFiles(paths).memos() == memos
@@ -261,7 +266,11 @@ def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
     assert (files.memos(), files.mend()) == ({}, ())
 
 
-@pytest.mark.parametrize("text", ["", "revision=-1\ncause=db.service\n", "revision=0\ncause=../db\n"])
+@pytest.mark.parametrize(
+    "text",
+    ["", "revision=-1\ncause=db.service\n", "revision=0\ncause=../db\n", "revision=0\nending=xy\n",
+     "revision=0\nending=940c\n", "revision=0\nending=940ea161aa64622e73657276696365a174\n"],
+)  # fmt: skip
 def test_a_damaged_memo_says_that_nothing_was_done(files, paths, text):
     (paths.memos / "web.service").write_text(text)
     assert files.memos() == {"web.service": Memo()}

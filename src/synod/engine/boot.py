@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What the boot of this node asked for: a wish only where the log has none (safety rule 6.3)."""
 
+from collections.abc import Iterable
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -16,10 +17,11 @@ AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
 class BootWishes:
     """Units that the boot asked for before the cluster could say whether they need a wish."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
+    def __init__(self, desk: Desk, proposals: Proposals, left: Iterable[UnitName]) -> None:
+        """``left``: what the boot had asked of an earlier agent."""
         self._desk = desk
         self._proposals = proposals
-        self._units: dict[UnitName, None] = {}
+        self._units = dict.fromkeys(left)
 
     def add(self, unit: UnitName) -> None:
         """Note that the boot asked for a unit."""

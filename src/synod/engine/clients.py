@@ -77,7 +77,7 @@ class Clients:
         self._waiting: dict[int, Waiting] = {}
         self._met: dict[UnitName, Usec] = {}
         """When units came into the log that were not in it when this node began to follow it."""
-        self._boot = BootWishes(desk, proposals)
+        self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self._judge_at = NEVER
         self._is_put_off = False

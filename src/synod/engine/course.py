@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What the keeper remembers of a unit for as long as this node holds its grant."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from synod.base.ids import Epoch
+from synod.base.ids import Epoch, NodeName, UnitName
+from synod.model.command import Release
+from synod.model.memo import Memo
 
 
 @dataclass(slots=True)
@@ -31,6 +34,30 @@ class Course:
     is_prepared: bool = False
     """Whether PID 1 was asked to load the unit before its turn."""
     is_unsure: bool = False
-    """Whether PID 1 may never have taken the last job: nothing of it has been seen yet."""
+    """Whether PID 1 may never have taken the last job, and nothing would show it: the call had no answer,
+    or the hold is still that of the run before.
+    """
     is_inherited: bool = False
     """Whether an earlier agent opened the gate, and this one has seen nothing of a start."""
+    ending: Release | None = None
+    """How it has ended by itself: what the log is to be told."""
+
+    def begin_anew(self) -> None:
+        """Forget the last try: that the unit is down does not mean that it has ended."""
+        self.was_tried, self.is_inherited, self.failure, self.ending = False, False, "", None
+
+
+def inherited(
+    node: NodeName, gates: Mapping[UnitName, Epoch], memos: Mapping[UnitName, Memo]
+) -> dict[UnitName, Course]:
+    """Return how far an earlier agent has got, by the gates that it left open and by its memos."""
+    courses = {unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in gates.items()}
+    for unit, memo in memos.items():
+        if memo.is_owed and unit in courses:
+            courses[unit].is_unsure = True
+        ending = memo.ending
+        if ending is None or (ending.unit, ending.node) != (unit, node):
+            continue  # one that was copied here would give back the grant of a copy that may run
+        if gates.get(unit, ending.epoch) == ending.epoch:
+            courses[unit] = Course(ending.epoch, was_tried=True, ending=ending)
+    return courses

@@ -14,7 +14,7 @@ from synod.base.usec import Usec
 from synod.engine.messages import Direct, Relay
 from synod.ledger.effects import Ask, Persist
 from synod.ledger.messages import Message
-from synod.model.unit import Memo
+from synod.model.memo import Memo
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,7 +117,7 @@ class UnmarkStop:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteMemo:
-    """Remember something of a unit that runs everywhere, over a restart of the agent."""
+    """Remember something of a unit, over a restart of the agent."""
 
     unit: UnitName
     memo: Memo

@@ -5,39 +5,39 @@ Each word of the log is carried out once. What an administrator does to one inst
 A memo tells the next agent how far that has got: a word may come, or a provider return, while there is none.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
-from synod.engine.effects import WriteMemo
 from synod.engine.gates import Gates
+from synod.engine.memos import Memos
 from synod.engine.verdict import Judge
 from synod.model import adoption
 from synod.model.command import Desired
+from synod.model.memo import Memo
 from synod.model.rows import Grant, barred
-from synod.model.unit import DOWN_JOBS, Memo
-
-_NOTHING: Final = Memo()
+from synod.model.unit import DOWN_JOBS, LocalUnit
 
 
 class Everywhere:
     """The keeper's part for units without grants."""
 
-    def __init__(
-        self, desk: Desk, gates: Gates, barriers: Barriers, judge: Judge, memos: dict[UnitName, Memo]
-    ) -> None:
+    def __init__(self, desk: Desk, gates: Gates, barriers: Barriers, judge: Judge, memos: Memos) -> None:
         self._desk = desk
         self._gates = gates
         self._barriers = barriers
         self._judge = judge
         self._memos = memos
-        barriers.paused.update({unit: memo.cause for unit, memo in memos.items() if memo.cause is not None})
         self._wishes: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
         self._asked: dict[int, UnitName] = {}
         """Jobs under way."""
-        self._at_boot: dict[UnitName, None] = {}
+        self.owed: Final = {unit: None for unit, memo in memos.kept.items() if memo.is_owed}
+        """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them."""
+        self._shut_out: dict[UnitName, None] = {}
+        """Starts before which the gate was closed again, and that have not got to it yet."""
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
@@ -50,24 +50,34 @@ class Everywhere:
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
         is_news = is_lacking or (is_stopped and self._judge.has_rival(unit))
-        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._memo(unit).revision))
+        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._memos.of(unit).revision))
         is_going = is_stopped and row.revision > handled
         is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)
         own = self._desk.specs[unit]
         if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
             # With a number in this node's own annotation even an automatic restart waits for a grant.
             is_open = False
+        self._follow_start(unit, seen, is_closing=unit in self._desk.gates and not is_open)
         self._gates.set(unit, Grant(instance=0, node=self._desk.me, epoch=EPOCH_NONE), is_open=is_open)
         if self._desk.is_settled and not seen.is_unclear:
             may_start = is_open and self._judge.may_start(unit)
             self._carry_out(unit, handled, is_stopped=is_stopped, may_start=may_start)
         self._remember(unit)
 
+    def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
+        """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
+        if is_closing and seen.is_down and seen.job == "start":
+            self._shut_out[unit] = None
+        elif unit in self._shut_out and seen.job != "start" and not seen.is_unclear:
+            del self._shut_out[unit]
+            if seen.is_gone and seen.was_skipped:
+                self.owed[unit] = None
+
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
         """Do what was said after the revision ``handled``, or is left from the boot or a barrier."""
         row, seen = self._desk.row(unit), self._desk.seen(unit)
-        if unit in self._at_boot and may_start:
-            del self._at_boot[unit]
+        if unit in self.owed and may_start:
+            del self.owed[unit]
             self._asked[self._desk.run("start", unit)] = unit
             return
         is_paused = unit in self._barriers.paused and not self._judge.is_held(unit)
@@ -80,6 +90,7 @@ class Everywhere:
             self._wishes[unit] = row.revision
             self._desk.touch([unit])
             self._barriers.paused.pop(unit, None)
+            self.forget(unit)
             if not seen.is_gone and seen.job not in DOWN_JOBS:
                 self._asked[self._desk.stop(unit)] = unit
         elif may_start and seen.is_gone:
@@ -89,22 +100,18 @@ class Everywhere:
         elif seen.is_up:
             self._wishes[unit] = row.revision
 
-    def _memo(self, unit: UnitName) -> Memo:
-        return self._memos.get(unit, _NOTHING)
-
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
-        desk, known = self._desk, self._memo(unit)
+        desk, known = self._desk, self._memos.of(unit)
         job = desk.seen(unit).job
         is_starting = desk.is_being_started(unit) and job != "start"
         is_unsure = is_starting or (desk.is_being_stopped(unit) and job != "stop")
         memo = Memo(
             revision=known.revision if is_unsure else max(self._wishes.get(unit, known.revision), 0),
             cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
+            is_owed=unit in self.owed or (known.is_owed and is_starting),
         )
-        if memo != known:
-            self._memos[unit] = memo
-            desk.put(WriteMemo(unit=unit, memo=memo))
+        self._memos.leave(unit, memo)
 
     def has_seen_to(self, unit: UnitName) -> bool:
         """Whether the last word on a unit that runs everywhere was carried out here."""
@@ -117,11 +124,17 @@ class Everywhere:
 
     def wanted_at_boot(self, unit: UnitName) -> None:
         """Remember that PID 1 wanted a unit before the cluster could answer."""
-        self._at_boot[unit] = None
+        self.owed[unit] = None
+        self._memos.leave(unit, replace(self._memos.of(unit), is_owed=True))
 
-    def forget_boot(self, unit: UnitName) -> None:
-        """Leave the start of a unit to the grant that has come for it."""
-        self._at_boot.pop(unit, None)
+    def forget(self, unit: UnitName) -> None:
+        """Owe no start any more: a grant has come for the unit, or the word that it is to stop."""
+        self.owed.pop(unit, None)
+        self._shut_out.pop(unit, None)
+
+    def job_dropped(self, unit: UnitName) -> None:
+        """Note that a start will never get to the gate."""
+        self._shut_out.pop(unit, None)
 
     def resists(self, unit: UnitName) -> None:
         """Note that a unit may run on after a stop job: what was wanted of it is not done yet."""

@@ -12,20 +12,22 @@ from typing import Final
 from synod.base.ids import Epoch, UnitName
 from synod.base.messages import MessageId
 from synod.engine.barriers import Barriers
-from synod.engine.course import Course
+from synod.engine.course import Course, inherited
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import Prepare
 from synod.engine.everywhere import Everywhere
 from synod.engine.exports import Exports
 from synod.engine.gates import Gates
+from synod.engine.memos import Memos
 from synod.engine.proposals import Proposals
 from synod.engine.strays import Strays
 from synod.engine.turns import Turns
 from synod.engine.verdict import Judge
 from synod.model import adoption
 from synod.model.command import Desired, Ending, Release
+from synod.model.memo import Memo
 from synod.model.rows import Grant
-from synod.model.unit import DOWN_JOBS, LocalUnit, Memo, hold_of
+from synod.model.unit import DOWN_JOBS, LocalUnit, hold_of
 
 PRIORITY_WARNING: Final = 4
 PRIORITY_NOTICE: Final = 5
@@ -44,7 +46,7 @@ class Keeper:
         strays: Strays,
         turns: Turns,
         tried: dict[UnitName, Epoch],
-        memos: dict[UnitName, Memo],
+        memos: Memos,
     ) -> None:
         self._desk = desk
         self._exports = exports
@@ -53,9 +55,9 @@ class Keeper:
         self._proposals = proposals
         self._strays = strays
         self._turns = turns
-        self._courses = {
-            unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in tried.items()
-        }
+        self._memos = memos
+        self._courses = inherited(desk.me, tried, memos.kept)
+        barriers.paused.update({unit: memo.cause for unit, memo in memos.kept.items() if memo.cause})
         self._gates = Gates(desk, tried)
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
         self.only_here: dict[UnitName, int] = {}
@@ -70,9 +72,20 @@ class Keeper:
             self._part(unit)
         elif spec.is_exclusive:
             self._look_exclusive(unit)
+            self._remember(unit)
         else:
             self.everywhere.look(unit)
         self._exports.look(unit)
+
+    def _remember(self, unit: UnitName) -> None:
+        """Bring the memo of an exclusive unit up to date."""
+        course, known = self._courses.get(unit), self._memos.of(unit)
+        ending = course.ending if course is not None else None
+        cause = self._barriers.paused.get(unit)
+        is_owed = course.is_unsure if course is not None else unit in self.everywhere.owed
+        if ending is not known.ending or cause != known.cause or is_owed != known.is_owed:
+            memo = Memo(revision=known.revision, cause=cause, is_owed=is_owed, ending=ending)
+            self._memos.leave(unit, memo)
 
     def _is_back(self, unit: UnitName) -> bool:
         """Whether what went down with a provider runs again, whoever has started it."""
@@ -156,9 +169,9 @@ class Keeper:
         return bool(adoption.conflict(self._desk.row(unit), state.nodes, state.specs))
 
     def _course(self, unit: UnitName, epoch: Epoch) -> Course:
+        self.everywhere.forget(unit)
         course = self._courses.get(unit)
         if course is None or course.epoch != epoch:
-            self.everywhere.forget_boot(unit)
             course = self._courses[unit] = Course(epoch)
         return course
 
@@ -168,6 +181,8 @@ class Keeper:
         return grant.is_revoked or row.desired is not Desired.STARTED or is_going
 
     def _start(self, unit: UnitName, grant: Grant, course: Course) -> None:
+        course.is_unsure = self._desk.seen(hold_of(unit)).is_up
+        self._remember(unit)  # before the gate opens
         self._gates.set(unit, grant, is_open=True)
         if unit not in self._desk.gates:
             return
@@ -193,6 +208,7 @@ class Keeper:
         if seen.is_unclear:
             return  # it may be on its way down: the gate stays as it is until there is news
         course.is_unsure, course.is_inherited = course.is_unsure and seen.is_gone, False
+        course.ending = course.ending if course.is_being_stopped else None
         is_ending = seen.job == "stop" or (seen.is_down and not seen.job and course.job is None)
         if is_ending or course.is_being_stopped:
             # The next start waits at the gate until nothing is left of this one.
@@ -218,7 +234,7 @@ class Keeper:
 
     def _stop(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         self._gates.close(unit)
-        course.was_tried, course.is_inherited, course.failure = False, False, ""
+        course.begin_anew()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
         if seen.is_down:
@@ -231,24 +247,40 @@ class Keeper:
 
     def _ended(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
+        if unit not in self.only_here:
+            self._conclude(unit, course, seen)
+            self._remember(unit)  # first: behind a closed gate the next agent would start it again
         self._gates.close(unit)
-        if unit in self.only_here:
+        if unit in self.only_here or course.ending is None:
             return
+        has_failed = course.ending.ending is Ending.FAILED
+        if has_failed and self._desk.row(unit).ends_when_failed and self._desk.seen(hold_of(unit)).is_up:
+            # OnUnitFailure=stop: a stop job takes its hold down, and that asks for the barrier.
+            course.job, course.is_being_stopped = self._desk.stop(unit), True
+        else:
+            self._give_back(course, course.ending)
+
+    def _conclude(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
+        """Say how a unit has ended, or have it started again."""
         is_unsure = course.is_unsure or (course.is_inherited and self._has_left_no_trace(unit, seen))
-        course.is_inherited = False
         if unit in self._barriers.paused or is_unsure:
             # Also a start that failed while its provider was going down: it is made again with the provider.
-            course.was_tried, course.is_unsure, course.failure = False, False, ""
+            course.begin_anew()
+            course.is_unsure = False
             self._desk.touch([unit])
+        elif course.ending is not None:
+            pass
         elif self._was_skipped(unit, course, seen):
-            course.was_tried = course.was_shut = course.is_overdue = False
+            course.begin_anew()
+            course.was_shut = course.is_overdue = False
             self._desk.touch([unit])
         elif seen.active == "failed" or course.failure:
-            self._failed(unit, course, seen)
+            reason = course.failure or f"result '{seen.result}'"
+            course.ending = self._proof(unit, course, Ending.FAILED, reason)
         else:
-            self._release(
-                unit, course, Ending.FINISHED, "it is not running any more and nobody stopped it here"
-            )
+            reason = "it is not running any more and nobody stopped it here"
+            course.ending = self._proof(unit, course, Ending.FINISHED, reason)
+        course.is_inherited = False
 
     def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
         """Whether the agent that opened a gate may have ended before PID 1 had its start job.
@@ -259,50 +291,53 @@ class Keeper:
         hold = self._desk.seen(hold_of(unit))
         return seen.active == hold.active == "inactive" and not hold.job
 
-    def _failed(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
-        """Give back what has failed; with OnUnitFailure=stop after what needs it is down.
+    def _has_worked(self, unit: UnitName, course: Course, seen: LocalUnit) -> bool:
+        """Whether a oneshot is over that was never seen to be up.
 
-        A stop job takes its hold down, and that asks for the barrier. Without a hold nobody counts on it.
+        PID 1 tells that to whoever listens at that moment; of an end that no agent saw, the hold tells.
         """
-        if self._desk.row(unit).ends_when_failed and self._desk.seen(hold_of(unit)).is_up:
-            course.job, course.is_being_stopped = self._desk.stop(unit), True
-        else:
-            self._release(unit, course, Ending.FAILED, course.failure or f"result '{seen.result}'")
+        is_over = course.is_inherited and seen.active == "inactive" and not self._desk.row(unit).has_been_up
+        return not course.was_up and (seen.has_worked or (is_over and self._desk.seen(hold_of(unit)).is_up))
 
     def _was_skipped(self, unit: UnitName, course: Course, seen: LocalUnit) -> bool:
         """Whether a start may have met a gate that was closed for the want of something.
 
         That is a grant, a provider or a lease, and may be there meanwhile.
         """
-        has_worked = seen.has_worked and not course.was_up  # a oneshot that is over before it is looked at
+        has_worked = self._has_worked(unit, course, seen)
         is_clean = seen.active == "inactive" and not course.failure and not has_worked
         was_closed = course.was_shut or course.is_overdue
         return is_clean and (was_closed or not self._judge.may_start(unit, is_running=True))
 
     def _release(self, unit: UnitName, course: Course, ending: Ending, reason: str) -> None:
-        is_going = self._desk.is_leaving or self._desk.is_stopping
+        self._give_back(course, self._proof(unit, course, ending, reason))
+
+    def _proof(self, unit: UnitName, course: Course, ending: Ending, reason: str) -> Release:
+        seen = self._desk.seen(unit)
+        has_worked = self._has_worked(unit, course, seen)
+        was_up = course.was_up or has_worked
+        return Release(
+            unit=unit, node=self._desk.me, epoch=course.epoch, ending=ending, reason=reason, was_up=was_up,
+            was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
+        )  # fmt: skip
+
+    def _give_back(self, course: Course, proof: Release) -> None:
+        unit, is_going = proof.unit, self._desk.is_leaving or self._desk.is_stopping
         if is_going and not self._desk.is_known_to_go:
             return  # given back now, the grant would come again
         if self._desk.is_in_doubt(unit):
             return  # it is looked at again when it was read
         course.is_released = True
         self._barriers.paused.pop(unit, None)
-        self._desk.report(
-            MessageId.UNIT_STOPPED, PRIORITY_NOTICE, f"'{unit}' is down ({ending}: {reason}).", unit
-        )
-        seen = self._desk.seen(unit)
-        was_up = course.was_up or seen.has_worked
-        command = Release(
-            unit=unit, node=self._desk.me, epoch=course.epoch, ending=ending, reason=reason, was_up=was_up,
-            was_skipped=seen.was_skipped and not was_up, has_worked=seen.has_worked and not course.was_up,
-        )  # fmt: skip
+        text = f"'{unit}' is down ({proof.ending}: {proof.reason})."
+        self._desk.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:
             if change is None:
                 course.is_released = False
                 self._desk.touch([unit])
 
-        self._proposals.put(command, settled)
+        self._proposals.put(proof, settled)
 
     # What others ask and tell
 
@@ -351,7 +386,7 @@ class Keeper:
         self.only_here.pop(unit, None)
         course = self._courses.get(unit)
         if course is not None:
-            course.was_tried = False
+            course.was_tried, course.ending = False, None
         self._desk.touch([unit])
 
     def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:

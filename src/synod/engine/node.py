@@ -35,9 +35,10 @@ from synod.ledger.effects import Committed, Install
 from synod.ledger.events import Answered
 from synod.model.command import CloseLog, NodeState, Observe, Plan, Release, Wish
 from synod.model.image import decode_state, encode_state
+from synod.model.memo import Memo
 from synod.model.payload import decode_command
 from synod.model.state import ClusterState
-from synod.model.unit import LocalUnit, Memo, subject_of
+from synod.model.unit import LocalUnit, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""
@@ -163,6 +164,7 @@ class Node:
             case events.JobDropped(unit=unit, is_late=is_late):
                 self._parts.clients.call_offs.job_dropped(unit)
                 self._parts.holds.job_dropped(unit, is_late=is_late)
+                self._parts.keeper.everywhere.job_dropped(unit)
             case (
                 events.PeerThought()
                 | events.PeerVouched()

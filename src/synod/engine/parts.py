@@ -21,6 +21,7 @@ from synod.engine.keeper import Keeper
 from synod.engine.lease import Lease, LeaseTiming
 from synod.engine.links import Links
 from synod.engine.logside import LogSide
+from synod.engine.memos import Memos
 from synod.engine.mirrors import Mirrors
 from synod.engine.orders import Orders
 from synod.engine.patience import Patience
@@ -34,7 +35,7 @@ from synod.engine.turns import Turns
 from synod.engine.verdict import Judge
 from synod.engine.vigil import Vigil
 from synod.ledger.core import LogCore
-from synod.model.unit import Memo
+from synod.model.memo import Memo
 
 
 class Ticking(Protocol):
@@ -73,7 +74,7 @@ class Parts:
         self.strays: Final = Strays(desk, self.proposals)
         self.keeper: Final = Keeper(
             desk, Exports(desk, self.readiness, self.barriers), self.barriers, self.judge, self.proposals,
-            self.strays, Turns(desk, self.proposals), gates, memos,
+            self.strays, Turns(desk, self.proposals), gates, Memos(desk, memos),
         )  # fmt: skip
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(

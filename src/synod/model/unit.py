@@ -77,16 +77,6 @@ class LocalUnit:
         return self.is_still and not self.job
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Memo:
-    """How far a node is with its instance of what runs everywhere, for its next agent: no grant tells."""
-
-    revision: int = 0
-    """Of the last word that was carried out; 0 when none was since the boot."""
-    cause: UnitName | None = None
-    """The unit with which it went down, and is to come back."""
-
-
 def unclear(unit: UnitName) -> LocalUnit:
     """Return a unit that cannot be read now: neither up nor down, with a job or without."""
     return LocalUnit(unit=unit, active=_UNCLEAR, sub=_UNCLEAR, job=_UNCLEAR)

@@ -7,6 +7,7 @@ back everything is read again.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
@@ -70,6 +71,7 @@ class Bus:
         self._told: dict[UnitName, LocalUnit | None] = {}
         """What was said last of each unit; None: whatever it is, it is news."""
         self._watched: dict[UnitName, None] = {}
+        self._witnessed: dict[UnitName, None] = {}
         self._is_reading = False
 
     # News
@@ -118,7 +120,7 @@ class Bus:
         is_known = unit in self._watched and unit not in self._signalled
         if not is_known or self._host.is_reexecuting:
             return
-        self._signalled[unit] = None
+        self._signalled[unit] = self._witnessed[unit] = None
 
         def read() -> None:
             del self._signalled[unit]
@@ -136,8 +138,15 @@ class Bus:
             wanted |= dict.fromkeys((unit, hold_of(unit)))
         return wanted
 
-    def _look(self, unit: UnitName) -> LocalUnit | None:
+    def _show(self, unit: UnitName) -> LocalUnit:
+        """Return a unit; how its last start went is known only to an agent that has had signals of it."""
         known = self._host.services.show(unit)
+        if (known.has_worked or known.was_skipped) and unit not in self._witnessed:
+            return replace(known, has_worked=False, was_skipped=False)
+        return known
+
+    def _look(self, unit: UnitName) -> LocalUnit | None:
+        known = self._show(unit)
         is_news = self._told.get(unit) != known
         self._told[unit] = known
         return known if is_news else None
@@ -162,7 +171,7 @@ class Bus:
         if self._host.is_reexecuting:
             self._later(RECHECK_USEC, lambda: self._look_now(effect))
             return
-        known = self._told[effect.unit] = self._host.services.show(effect.unit)
+        known = self._told[effect.unit] = self._show(effect.unit)
         self.hear(events.Looked(look=effect.look, unit=known))
 
     # Jobs
@@ -173,7 +182,7 @@ class Bus:
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
     def _call(self, effect: effects.RunJob) -> None:
-        self._calls[effect.job] = effect, self._clock.now
+        self._calls[effect.job], self._witnessed[effect.unit] = (effect, self._clock.now), None
         if self._host.is_reexecuting:
             self._ended(effect, "unknown")
         else:
@@ -191,7 +200,7 @@ class Bus:
             self._later(RECHECK_USEC, lambda: self._tell(effect, result))
             return
         is_out = self._host.is_reexecuting
-        known = unclear(effect.unit) if is_out else self._host.services.show(effect.unit)
+        known = unclear(effect.unit) if is_out else self._show(effect.unit)
         self._told[effect.unit] = known
         text = f"Unit {effect.unit} not found." if result == "error" else ""
         self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))

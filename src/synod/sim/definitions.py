@@ -10,8 +10,9 @@ from typing import Final
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.guard import FUSE
+from synod.model.memo import Memo, format_memo, parse_memo
 from synod.model.spec import UnitSpec
-from synod.model.unit import Memo, bound_of, hold_of, mirror_of
+from synod.model.unit import bound_of, hold_of, mirror_of
 
 DRAIN: Final = UnitName("synod-drain.service")
 LEASE: Final = "lease"
@@ -228,16 +229,13 @@ def units_below(run: dict[str, int], folder: str) -> tuple[UnitName, ...]:
 
 
 def put_memo(run: dict[str, int], unit: UnitName, memo: Memo) -> None:
-    """Write a memo; a file holds a number here, so the cause is a part of its name."""
+    """Write a memo; a file holds a number here, so its text is a part of its name."""
     for path in [path for path in run if path.startswith(f"{MEMO}{unit}/")]:
         del run[path]
-    run[f"{MEMO}{unit}/{memo.cause or ''}"] = memo.revision
+    run[f"{MEMO}{unit}/{format_memo(memo)}"] = 0
 
 
 def memos_of(run: dict[str, int]) -> dict[UnitName, Memo]:
     """Return the memos that an earlier agent left in /run/synod."""
-    found = [(path.split("/"), revision) for path, revision in run.items() if path.startswith(MEMO)]
-    return {
-        UnitName(words[1]): Memo(revision=revision, cause=UnitName(words[2]) if words[2] else None)
-        for words, revision in found
-    }
+    found = [path.split("/") for path in run if path.startswith(MEMO)]
+    return {UnitName(unit): parse_memo(text) for _, unit, text in found}

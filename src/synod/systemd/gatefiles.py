@@ -18,7 +18,7 @@ from typing import Final
 
 from synod.base.errors import StorageError
 from synod.base.ids import Epoch, UnitName, is_unit_name
-from synod.model.unit import Memo
+from synod.model.memo import Memo, format_memo, parse_memo
 from synod.systemd.paths import Paths
 
 GRANT_BYTES_MAX: Final = 4096
@@ -121,11 +121,11 @@ class GateFiles:
 
     def write_memo(self, unit: UnitName, memo: Memo) -> None:
         """Leave a memo for the next agent of this boot."""
-        self._write(_entry(self._paths.memos, unit), f"revision={memo.revision}\ncause={memo.cause or ''}\n")
+        self._write(_entry(self._paths.memos, unit), format_memo(memo))
 
     def memos(self) -> dict[UnitName, Memo]:
         """Return the memos by name; one that is damaged says that nothing was done."""
-        return {unit: _read_memo(path) for unit, path in _list(self._paths.memos).items()}
+        return {unit: parse_memo(_text(path) or "") for unit, path in _list(self._paths.memos).items()}
 
     def remove_memos(self) -> None:
         """Forget all memos: their revisions mean nothing in another cluster."""
@@ -294,14 +294,6 @@ def _text(path: Path) -> str | None:
 
 def _fields(path: Path) -> dict[str, str]:
     return dict(line.split("=", 1) for line in (_text(path) or "").splitlines() if "=" in line)
-
-
-def _read_memo(path: Path) -> Memo:
-    fields = _fields(path)
-    revision, cause = fields.get("revision", ""), fields.get("cause", "")
-    if not revision.isdecimal():
-        return Memo()
-    return Memo(revision=int(revision), cause=UnitName(cause) if is_unit_name(cause) else None)
 
 
 def _read_grant(unit: UnitName, path: Path) -> Grant | None:

@@ -1,0 +1,27 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The memos that this agent has found, and those that it leaves: it may be killed after any step."""
+
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.engine.desk import Desk
+from synod.engine.effects import WriteMemo
+from synod.model.memo import BLANK, Memo
+
+
+class Memos:
+    """Writes a memo when it says something new."""
+
+    def __init__(self, desk: Desk, found: dict[UnitName, Memo]) -> None:
+        self._desk = desk
+        self.kept: Final = found
+
+    def of(self, unit: UnitName) -> Memo:
+        """Return what the next agent would find."""
+        return self.kept.get(unit, BLANK)
+
+    def leave(self, unit: UnitName, memo: Memo) -> None:
+        """Replace a unit's memo."""
+        if memo != self.of(unit):
+            self.kept[unit] = memo
+            self._desk.put(WriteMemo(unit=unit, memo=memo))

@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What an agent knows of a unit that neither the log nor PID 1 would tell the next agent of this boot."""
+
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.codec import MalformedError
+from synod.base.ids import UnitName, is_unit_name
+from synod.model.command import Release
+from synod.model.payload import decode_command, encode_command
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Memo:
+    """How far a node is with one unit."""
+
+    revision: int = 0
+    """Of the last word that was carried out (Instances=all); 0 when none was since the boot."""
+    cause: UnitName | None = None
+    """The unit with which it went down, and is to come back."""
+    is_owed: bool = False
+    """Whether a start is due that PID 1 has skipped at a closed gate, or is not known to have taken."""
+    ending: Release | None = None
+    """How it ended by itself, until the log has that."""
+
+
+BLANK: Final = Memo()
+
+
+def format_memo(memo: Memo) -> str:
+    """Return lines of KEY=VALUE; the ending is the log's entry, in hexadecimal."""
+    ending = encode_command(memo.ending).hex() if memo.ending is not None else ""
+    return f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
+
+
+def parse_memo(text: str) -> Memo:
+    """Read what format_memo() wrote; what is missing or damaged says that nothing was done."""
+    fields = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
+    revision, cause = fields.get("revision", ""), fields.get("cause", "")
+    if not revision.isdecimal():
+        return BLANK
+    return Memo(
+        revision=int(revision),
+        cause=UnitName(cause) if is_unit_name(cause) else None,
+        is_owed=fields.get("owed") == "1",
+        ending=_ending(fields.get("ending", "")),
+    )
+
+
+def _ending(digits: str) -> Release | None:
+    try:
+        command = decode_command(bytes.fromhex(digits))
+    except (ValueError, MalformedError):
+        return None
+    return command if isinstance(command, Release) else None
