@@ -95,8 +95,8 @@ GOLDEN: list[tuple[Command, str]] = [
         "990caa64622e73657276696365a16109a66661696c6564a172c3c2c2",
     ),
     (
-        Observe(node=A, observations=(Observation(unit=DB, active="active"),), applied=7),
-        "940da1619192aa64622e73657276696365a661637469766507",
+        Observe(node=A, observations=(Observation(unit=DB, active="active", is_stopped=True),), applied=7),
+        "940da1619193aa64622e73657276696365a6616374697665c307",
     ),
     (Alarm(node=A, unit=DB, text="t"), "940ea161aa64622e73657276696365a174"),
     (
@@ -186,6 +186,10 @@ OLDER: list[tuple[Command, str]] = [
     (
         Observe(node=A, observations=(Observation(unit=DB, active="active"),)),
         "930da1619192aa64622e73657276696365a6616374697665",
+    ),
+    (
+        Observe(node=A, observations=(Observation(unit=DB, active="active"),), applied=7),
+        "940da1619192aa64622e73657276696365a661637469766507",
     ),
 ]  # fmt: skip
 """What releases before these commands grew have written."""

@@ -46,6 +46,8 @@ class Reporter:
         self._compared: dict[UnitName, UnitSpec] | None = None
         """The annotations that the log was found to know: they are compared once."""
         self._observed: dict[UnitName, str] = {}
+        self._stopped: dict[UnitName, None] = {}
+        """Instances of what runs everywhere that have had a stop job since they were up."""
         self._observe_at: Usec | None = None
         self._is_observing = False
         """Whether observations are on their way: the next ones wait, or could be overtaken by them."""
@@ -161,11 +163,20 @@ class Reporter:
         """Take a unit's state for the next report; one that cannot be read is none."""
         if self._desk.seen(unit).is_unclear:
             return
+        self._note_stop(unit)
         active = self._state(unit)
         if unit in self._desk.specs and self._observed.get(unit) != active:
             self._observed[unit] = active
             due = Usec(self._desk.now + (0 if self._is_in_the_way(unit) else OBSERVE_USEC))
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
+
+    def _note_stop(self, unit: UnitName) -> None:
+        """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
+        desk, seen = self._desk, self._desk.seen(unit)
+        if seen.job == "stop" and unit in desk.specs and not (desk.is_exclusive(unit) or desk.is_stopping):
+            self._stopped[unit] = None
+        elif seen.is_up:
+            self._stopped.pop(unit, None)
 
     def _state(self, unit: UnitName) -> str:
         """Return what is told of a unit: it is not down while something is left of it."""
@@ -217,7 +228,7 @@ class Reporter:
         self._observe_at = None
         desk = self._desk
         changed = tuple(
-            Observation(unit=unit, active=active)
+            Observation(unit=unit, active=active, is_stopped=unit in self._stopped)
             for unit, active in self._observed.items()
             if unit in desk.state.rows and self._is_news(desk.state.rows[unit], active)
         )

@@ -223,6 +223,8 @@ class Observation:
 
     unit: UnitName
     active: str
+    is_stopped: bool = False
+    """Whether a stop job has taken down an instance of what runs everywhere, which is no word in the log."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.command import Ending, Observe, Plan
+from synod.model.command import Ending, Observation, Observe, Plan
 from synod.model.rows import Row
 from synod.model.specs import SpecBook
 from synod.model.unit import DOWN_STATES, UP_STATES
@@ -62,10 +62,7 @@ def observe(rows: Mapping[UnitName, Row], wishes: Wishes, command: Observe) -> t
     for observation in command.observations:
         row = rows.get(observation.unit)
         if row is not None:
-            was_gone = row.is_seen_gone
-            row.observed[command.node] = observation.active
-            if row.spec is not None and not row.spec.is_exclusive and row.is_seen_gone and not was_gone:
-                wishes.took_along(row)  # nobody but an administrator starts it again
+            _note(row, wishes, command.node, observation)
             # Who did not know yet that its copy counts may have started it again since, and reports anew.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
             if observation.active in DOWN_STATES and not is_early:
@@ -74,3 +71,17 @@ def observe(rows: Mapping[UnitName, Row], wishes: Wishes, command: Observe) -> t
             is_granted = row.grant_on(command.node) is not None
             row.has_been_up = row.has_been_up or (is_granted and observation.active in UP_STATES)
     return tuple(dict.fromkeys((*(one.unit for one in command.observations), *wishes.touched)))
+
+
+def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) -> None:
+    """Of what runs everywhere, the end of the last instance and the start of the first count as words."""
+    was_up, was_gone = row.is_seen_up, row.is_seen_gone
+    row.observed[node] = observation.active
+    if row.spec is None or row.spec.is_exclusive:
+        return
+    if row.is_seen_up and not was_up:
+        wishes.let_go([row.unit])
+    elif was_up and not row.is_seen_up and observation.is_stopped:
+        wishes.stopped_along(row)
+    if row.is_seen_gone and not was_gone:
+        wishes.took_along(row)  # nobody but an administrator starts it again

@@ -8,7 +8,7 @@ Law 3: what follows from an end comes to an end itself. A circle of OnFailure= a
        CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -87,13 +87,17 @@ class Wishes:
             if row.spec is not None and not row.spec.is_exclusive:
                 row.forget_ends()
             self.touched[name] = None
+        self.let_go(units)
+        self.make_way(units)
+        return refusal
+
+    def let_go(self, units: Collection[UnitName]) -> None:
+        """Hold nothing any more that went down with units: their next end may be of another kind."""
         for name in self._companions(units):
             row = self._rows.get(name, Row(unit=name))
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
                 self.touched[name] = None
-        self.make_way(units)
-        return refusal
 
     def make_way(self, units: Iterable[UnitName]) -> None:
         """Stop what conflicts with units that are to start."""
@@ -107,7 +111,7 @@ class Wishes:
         row.has_been_up, row.setbacks, row.kept, row.held, row.awaited = False, {}, None, {}, None
         self.touched[unit] = None
         if not is_called_off:
-            self._hold(self._companions([unit]), row)
+            self.stopped_along(row)
         self._loosen(row)
 
     # What happened
@@ -130,6 +134,10 @@ class Wishes:
         self._loosen(row)
         if row.failure is not None:
             self.took_along(row)
+
+    def stopped_along(self, row: Row) -> None:
+        """Hold what goes down with a unit that is stopped."""
+        self._hold(self._companions([row.unit]), row)
 
     def took_along(self, row: Row) -> None:
         """Hold what goes down with a unit that has failed, and that nobody but an administrator starts."""
