@@ -12,20 +12,14 @@ from typing import Final
 import pytest
 from scenario import SEC, cluster, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits
+from synod.engine.requests import StartUnits, StopUnits
 from synod.model.command import Desired
 from synod.sim.clock import Dice
 
 HOMES: Final = {"db": "b", "web": "c"}
 COMMANDS: Final = tuple(itertools.product(("start", "stop", "restart", "crash", "kill agent"), HOMES))
-PAIRS: Final = (
-    *itertools.product(("requires", "binds_to", "part_of", "wants"), ("", "web")),
-    ("requires", "db"),
-    ("binds_to", "db"),
-)
-"""The key, and which unit has Instances=all. The stop of one instance of such a provider is no word in the
-log, which PartOf= and Wants= go by: these two do not follow the model there.
-"""
+PAIRS: Final = tuple(itertools.product(("requires", "binds_to", "part_of", "wants"), ("", "web", "db")))
+"""The key, and which unit has Instances=all."""
 
 
 @dataclass
@@ -106,3 +100,38 @@ def test_a_start_brings_back_a_provider_that_went_down_as_part_of_another_unit()
         world.run(2 * SEC)
     assert synodctl(world, "b", StartUnits(unit=u("app"), is_waiting=True)).status == 0
     assert (where(world, "db"), where(world, "web"), where(world, "app")) == ("", "c", "a")
+
+
+def test_a_requisite_that_runs_everywhere_counts_as_soon_as_it_is_up() -> None:
+    """The log hears of it a tenth of a second later."""
+    world = cluster(on("db", "b", instances=None), on("web", "c", requisite="db", after="db"))
+    assert systemctl(world, "c", "start", "web").status != 0
+    assert systemctl(world, "b", "start", "db").status == 0
+    assert systemctl(world, "c", "start", "web").status == 0
+
+
+def test_what_is_part_of_several_instances_stays_down_with_the_last_one() -> None:
+    world = cluster(on("db", "a", "b", instances=None), on("web", "c", part_of="db", after="db"))
+    steps = (
+        ("a", "start", "db", ""), ("b", "start", "db", ""), ("c", "start", "web", "c"),
+        ("a", "stop", "db", "c"), ("b", "stop", "db", ""), ("a", "start", "db", "c"),
+        ("a", "stop", "db", ""), ("b", "start", "web", "c"),
+    )  # fmt: skip
+    for node, verb, name, home in steps:
+        assert systemctl(world, node, verb, name).status == 0
+        world.run(SEC)
+        assert where(world, "web") == home, (node, verb, name)
+    assert world["c"].services.runs(u("web")) == 3
+
+
+def test_a_crash_is_not_taken_for_a_stop_that_is_over() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", part_of="db", after="db"))
+    systemctl(world, "c", "start", "web")
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    assert where(world, "web") == "c"
+    world["b"].services.crash(u("db"))
+    world.run(SEC)
+    assert where(world, "web") == "c"

@@ -116,6 +116,8 @@ class Clients:
             one.is_committed, one.is_optional = True, self._is_optional(request)
         elif isinstance(request, Want):
             one.wish_at = Usec(self._desk.now + GATE_USEC)
+        elif self._is_log_behind(one):
+            one.wish_at = Usec(self._desk.now + NEWS_USEC)
         else:
             self._wish(one)
 
@@ -182,11 +184,20 @@ class Clients:
 
     # The wish
 
-    def _wish_if_nobody_else(self, one: Waiting) -> None:
-        is_said = self._desk.is_settled and not self._is_idle(one.unit)
-        if is_said or one.wish_at <= self._desk.now:
+    def _wish_when_due(self, one: Waiting) -> None:
+        if isinstance(one.request, Want):
+            is_due = self._desk.is_settled and not self._is_idle(one.unit)  # a gate has said it
+        else:
+            is_due = not self._is_log_behind(one)
+        if is_due or one.wish_at <= self._desk.now:
             one.wish_at = NEVER
             self._wish(one)
+
+    def _is_log_behind(self, one: Waiting) -> bool:
+        """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
+        spec = self._desk.spec(one.unit) if not isinstance(one.request, StopUnits) else None
+        rows = map(self._desk.row, spec.requisite if spec is not None else ())
+        return any(not (row.desired or row.is_seen_up) and self._readiness.is_up(row.unit) for row in rows)
 
     def _wish(self, one: Waiting) -> None:
         request = one.request
@@ -278,7 +289,7 @@ class Clients:
                 continue
             one.is_resting = False
             if one.wish_at != NEVER:
-                self._wish_if_nobody_else(one)
+                self._wish_when_due(one)
             if self.call_offs.is_called_off(one):
                 self.call_offs.take_back(one)
                 self._end(one, ExitStatus.SUCCESS, "its start was called off")
