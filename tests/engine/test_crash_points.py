@@ -147,11 +147,13 @@ def test_an_agent_may_die_after_any_step(monkeypatch: pytest.MonkeyPatch, name: 
 @pytest.mark.parametrize("instances", [1, None])
 def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -> None:
     world = cluster(on("db", "a", instances=instances))
+    world.run(3 * SEC)
     world["a"].enabled = [u("db")]
     for machine in world.machines.values():
         machine.power_cut()
     world["a"].power_on()
     world.run(5 * SEC)
+    assert where(world, "db") == ""
     world["a"].kill_agent()
     world["b"].power_on()
     world.run(10 * SEC)

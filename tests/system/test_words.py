@@ -170,15 +170,41 @@ def test_what_runs_everywhere_is_not_forgotten_with_an_agent(cluster: Cluster) -
 
 
 def test_a_command_that_ended_while_there_was_no_agent_is_not_run_again(cluster: Cluster) -> None:
-    """PID 1 has forgotten it by then; its hold tells the next agent that there was a start."""
+    """PID 1 has forgotten it by then; its hold tells the next agent that it has done its work."""
+    user = f"[X-Synod]\nNodes=node1\nRequires=once.service\nAfter=once.service\n{SERVICE}"
     script = "echo ran >>/run/once; until rm /run/once.end; do sleep 0.1; done"
     once = f"[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/sh -c '{script}'\n"
-    with cluster.units({"once.service": once}):
-        cluster.ok("node1", "synodctl", "start", "once.service")
+    with cluster.units({"once.service": once, "user.service": user}):
+        cluster.ok("node1", "synodctl", "start", "user.service")
         cluster.wait(lambda: cluster.run("node2", "test", "-e", "/run/once").returncode == 0, "it runs")
         cluster.ok("node2", "systemctl", "stop", "synod.service")
         cluster.ok("node2", "touch", "/run/once.end")
         cluster.wait(lambda: cluster.property("node2", "once.service", "SubState") == "dead", "it is over")
         cluster.ok("node2", "systemctl", "start", "synod.service")
-        cluster.wait(lambda: not cluster.rows()["once.service"]["placed_on"], "its grant is given back")
+        cluster.wait(lambda: cluster.active("user.service") == ["node1"], "what requires it starts")
         assert cluster.ok("node2", "cat", "/run/once").split() == ["ran"]
+
+
+def test_the_stop_of_a_last_instance_keeps_down_what_is_part_of_it(cluster: Cluster) -> None:
+    user = f"[X-Synod]\nNodes=node2\nPartOf=base.service\nAfter=base.service\n{SERVICE}"
+    with cluster.units({"base.service": BASE, "user.service": user}):
+        cluster.ok("node1", "systemctl", "start", "base.service")
+        cluster.ok("node2", "systemctl", "start", "user.service")
+        time.sleep(1)  # nothing shows when the log has heard that it is up
+        cluster.ok("node1", "systemctl", "stop", "base.service")
+        why = ("node3", "synodctl", "why", "user.service")
+        cluster.wait(lambda: "went down with base.service" in cluster.run(*why).stdout, "it is held")
+        assert cluster.active("user.service") == []
+        cluster.ok("node3", "systemctl", "start", "base.service")
+        cluster.wait(lambda: cluster.active("user.service") == ["node2"], "it is back")
+
+
+def test_a_move_does_not_wait_for_a_wanted_provider_that_stays_down(cluster: Cluster) -> None:
+    base = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}"
+    user = f"[X-Synod]\nPrefer=node2:100\nWants=base.service\nAfter=base.service\n{SERVICE}"
+    with cluster.units({"base.service": base, "user.service": user}):
+        cluster.ok("node2", "systemctl", "start", "user.service")
+        cluster.ok("node1", "systemctl", "stop", "base.service")
+        cluster.ok("node1", "synodctl", "move", "user.service", "node3")
+        cluster.wait(lambda: cluster.active("user.service") == ["node3"], "it has moved")
+        assert cluster.active("base.service") == []
