@@ -66,3 +66,21 @@ def test_without_a_device_every_unit_with_a_grant_stops(stops: bool) -> None:
     assert where(world, "db") == ""
     join_up(world)
     assert where(world, "db") == "a"
+
+
+@pytest.mark.parametrize("past", ["another agent", "a grant"])
+def test_what_runs_everywhere_gets_no_node_reset(past: str) -> None:
+    """Whatever its past, it needs no fuse."""
+    free = spec("db", nodes="a", instances=None)
+    world = cluster(spec("db", nodes="a") if past == "a grant" else free)
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    if past == "a grant":
+        for machine in world.machines.values():
+            machine.reload({free.unit: free})
+    else:
+        world["a"].kill_agent()
+    world.run(10 * SEC)
+    scatter(world)
+    world.run(20 * SEC)
+    assert (world["a"].boots, where(world, "db")) == (1, "a")

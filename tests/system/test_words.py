@@ -208,3 +208,13 @@ def test_a_move_does_not_wait_for_a_wanted_provider_that_stays_down(cluster: Clu
         cluster.ok("node1", "synodctl", "move", "user.service", "node3")
         cluster.wait(lambda: cluster.active("user.service") == ["node3"], "it has moved")
         assert cluster.active("base.service") == []
+
+
+def test_what_runs_everywhere_lights_no_fuse_under_a_new_agent(cluster: Cluster) -> None:
+    """With one, a loss of the quorum would reset the node."""
+    with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
+        cluster.ok("node2", "systemctl", "start", "base.service", "one.service")
+        cluster.ok("node2", "systemctl", "restart", "synod.service")
+        cluster.wait(lambda: "node2" in cluster.active("synod-fuse.service"), "the fuse burns")
+        cluster.ok("node2", "systemctl", "stop", "one.service")
+        cluster.wait(lambda: "node2" not in cluster.active("synod-fuse.service"), "it is put out")

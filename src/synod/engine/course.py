@@ -5,13 +5,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.engine.desk import EPOCH_NONE
 from synod.model.command import Release
 from synod.model.memo import Memo
 
 
 @dataclass(slots=True)
 class Course:
-    """One unit's way through its present grant, or through its present wish when it needs none."""
+    """One unit's way through its present grant; while there is one, the node needs its fuse."""
 
     epoch: Epoch
     was_tried: bool = False
@@ -51,7 +52,8 @@ def inherited(
     node: NodeName, gates: Mapping[UnitName, Epoch], memos: Mapping[UnitName, Memo]
 ) -> dict[UnitName, Course]:
     """Return how far an earlier agent has got, by the gates that it left open and by its memos."""
-    courses = {unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in gates.items()}
+    granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
+    courses = {unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in granted.items()}
     for unit, memo in memos.items():
         if memo.is_owed and unit in courses:
             courses[unit].is_unsure = True

@@ -74,6 +74,7 @@ class Keeper:
             self._look_exclusive(unit)
             self._remember(unit)
         else:
+            self._courses.pop(unit, None)
             self.everywhere.look(unit)
         self._exports.look(unit)
 

@@ -5,6 +5,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.guard import FUSE
 from synod.engine.node import Node
 from synod.engine.requests import Drain, PauseAll
 from synod.engine.verdict import Prospect
@@ -109,7 +110,15 @@ def unrest(world: World) -> list[str]:
             return [f"the agent of {machine.name} stands still"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
+        if is_active(machine, FUSE) and not _needs_fuse(machine.agent.node):
+            return [f"the fuse of {machine.name} burns for nothing"]
     return [reason for unit in node.state.rows if (reason := _unrest_of(world, node, unit))]
+
+
+def _needs_fuse(node: Node) -> bool:
+    """Whether a node has anything exclusive: else a loss of quorum must not reset it."""
+    desk = node.desk
+    return bool(desk.is_doomed or any(desk.is_exclusive(unit) for unit in (*node.charges, *desk.awake)))
 
 
 def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
