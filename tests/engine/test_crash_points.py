@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 import pytest
-from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.ids import Epoch, NodeName
 from synod.engine.course import inherited
@@ -215,3 +215,18 @@ def test_a_word_on_what_runs_everywhere_is_not_carried_out_by_two_agents(verb: s
     world["a"].kill_agent()
     world.run(10 * SEC)
     assert where(world, "db") == before
+
+
+@pytest.mark.parametrize("msec", range(50, 500, 50))
+def test_a_start_that_finds_no_lease_under_a_new_agent_is_made_again(msec: int) -> None:
+    """It waits for another job on its node until then. Its hold comes up all the same."""
+    world = cluster(on("db", "a", after="disk"))
+    world.run(3 * SEC)
+    world["a"].files.plain[u("disk")] = None
+    behave(world, "disk", start_usec=SEC + msec * MSEC)
+    world.systemctl("a", "start", u("disk"))
+    world.systemctl("b", "start", u("db"))
+    world.run(SEC)
+    world["a"].kill_agent()
+    world.run(10 * SEC)
+    assert where(world, "db") == "a"

@@ -297,8 +297,10 @@ class Keeper:
 
         PID 1 tells that to whoever listens at that moment; of an end that no agent saw, the hold tells.
         """
-        is_over = course.is_inherited and seen.active == "inactive" and not self._desk.row(unit).has_been_up
-        return not course.was_up and (seen.has_worked or (is_over and self._desk.seen(hold_of(unit)).is_up))
+        desk = self._desk
+        is_over = course.is_inherited and seen.active == "inactive" and not seen.was_skipped
+        is_over = is_over and desk.seen(hold_of(unit)).is_up and not desk.row(unit).has_been_up
+        return (seen.has_worked or is_over) and not course.was_up
 
     def _was_skipped(self, unit: UnitName, course: Course, seen: LocalUnit) -> bool:
         """Whether a start may have met a gate that was closed for the want of something.
@@ -307,7 +309,8 @@ class Keeper:
         """
         has_worked = self._has_worked(unit, course, seen)
         is_clean = seen.active == "inactive" and not course.failure and not has_worked
-        was_closed = course.was_shut or course.is_overdue
+        # A new agent has no lease at first.
+        was_closed = course.was_shut or course.is_overdue or (course.is_inherited and seen.was_skipped)
         return is_clean and (was_closed or not self._judge.may_start(unit, is_running=True))
 
     def _release(self, unit: UnitName, course: Course, ending: Ending, reason: str) -> None:
