@@ -86,6 +86,8 @@ class Lease:
         self._asking: list[tuple[NodeName, int]] = []
         self._confirming: list[tuple[NodeName, int]] = []
         self._token = 0
+        self._confirming_since = self.led_at = Usec(0)
+        """When this node last asked whether it leads; and the last time of which a majority has said so."""
         self.is_void = False
         """Whether this node renews its lease no more, until its agent or the machine starts anew."""
 
@@ -216,7 +218,7 @@ class Lease:
     def _ask_for_confirmation(self) -> None:
         if self._asking and not self._confirming:
             self._confirming, self._asking = self._asking, []
-            self._token += 1
+            self._token, self._confirming_since = self._token + 1, self._desk.now
             self._confirm(self._token)
 
     def confirmed(self, token: int, *, is_leading: bool) -> list[int]:
@@ -224,6 +226,7 @@ class Lease:
         if token != self._token:
             return []
         waiting, self._confirming = self._confirming, []
+        self.led_at = self._confirming_since if is_leading else self.led_at
         own: list[int] = []
         again = max(self._renew_at - AHEAD_USEC - self._desk.now, 0) if self._renew_at is not None else 0
         for peer, nonce in waiting if is_leading else []:

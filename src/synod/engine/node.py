@@ -412,7 +412,7 @@ class Node:
         parts.duty.lead(is_leading=is_leading)
         parts.drift.lead(is_leading=is_leading)
         parts.lease.lead(leader, is_leading=is_leading, confirmed_at=confirmed_at)
-        parts.vigil.is_leading = is_leading
+        parts.vigil.lead(is_leading=is_leading)
         if leader is not None:
             parts.proposals.hurry()
 

@@ -92,8 +92,9 @@ class Parts:
         self.resets: Final = Resets(desk, self.lease, self.proposals, lambda: ledger.voters)
         self.fencing: Final = Fencing(desk, self.proposals)
         self.vigil: Final = Vigil(
-            desk, self.lease, self.hearsay, self.proposals, self.fencing, log.hand_over_to, log.offer_to
-        )
+            desk, self.lease, self.hearsay, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
+            lambda: bool(ledger.voters),
+        )  # fmt: skip
         self.tiebreak: Final = TieBreak(desk, ledger, self.vigil, self.fencing, log.peer_off)
         self.duty: Final = Duty(desk, self.proposals, log.change_members)
         self.front: Final = Front(

@@ -21,7 +21,7 @@ RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
 PATIENCE_USEC: Final = Usec(30 * USEC_PER_SEC)
 """How long a proposal is repeated unless its owner says otherwise."""
 
-Settled = Callable[[Change | None], None]
+Settled = Callable[[Change | None], object]
 """Called once: with what the command did, or None when that is unknown: the time was up, or a snapshot has
 taken the place of the entry.
 """
@@ -53,14 +53,19 @@ class Proposals:
             return None
         return min(min(one.retry_at, one.deadline) for one in self._waiting.values())
 
-    def put(self, command: Command, settled: Settled, *, patience: Usec = PATIENCE_USEC) -> None:
-        """Propose a command."""
+    def put(self, command: Command, settled: Settled, *, patience: Usec = PATIENCE_USEC) -> int:
+        """Propose a command; return its number."""
         self._sequence += 1
         payload = encode_command(command)
         self._waiting[self._sequence] = _Waiting(
             payload, settled, Usec(self.now + patience), Usec(self.now + RETRY_USEC)
         )
         self._send(self._sequence, payload)
+        return self._sequence
+
+    def withdraw(self, number: int) -> None:
+        """Repeat a proposal no more; it may be in the log already."""
+        self._waiting.pop(number).settled(None)
 
     def settle(self, req: ReqId | None, change: Change | None) -> None:
         """Note that an entry was applied, and what it did if that is known."""

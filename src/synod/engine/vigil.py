@@ -71,6 +71,7 @@ class Vigil:
         fencing: Fencing,
         hand_over_to: Callable[[NodeName], bool],
         offer_to: Callable[[NodeName], bool],
+        has_voters: Callable[[], bool],
     ) -> None:
         self._desk = desk
         self._lease = lease
@@ -79,14 +80,15 @@ class Vigil:
         self._fencing = fencing
         self._hand_over_to = hand_over_to
         self._offer_to = offer_to
+        self._has_voters = has_voters
         self._offered: dict[NodeName, Usec] = {}
         """Who could have led since this node ceased to hear it, and from when on."""
         self._gave_way_at = Usec(-GIVE_WAY_USEC)
         self._losses: dict[NodeName, _Loss] = {}
         self._heard_by: dict[NodeName, dict[NodeName, None]] = {}
         """Whom each peer has said that it hears; one that is missing has not said anything on its stream."""
-        self._telling: dict[NodeName, None] = {}
-        """Nodes whose loss is on its way into the log."""
+        self._telling: dict[NodeName, int] = {}
+        """Nodes whose loss is on its way into the log, and by which proposal."""
         self.is_leading = False
 
     @property
@@ -126,6 +128,8 @@ class Vigil:
         self._losses[peer] = _Loss(self._desk.now, is_silent)
         self._heard_by.pop(peer, None)
         self._say(peer, is_heard=False)
+        if self.is_leading and is_silent:
+            self._lease.hurry()  # which asks whether a majority is left
 
     def heard(self, peer: NodeName) -> None:
         """Note a stream to a peer; tell it whom this node hears, and the others that the peer is heard."""
@@ -166,6 +170,12 @@ class Vigil:
 
     # Conclusions
 
+    def lead(self, *, is_leading: bool) -> None:
+        """Take office or leave it. Who was cut off must not bring its opinions back to the next leader."""
+        self.is_leading = is_leading
+        for number in () if is_leading else list(self._telling.values()):
+            self._proposals.withdraw(number)
+
     def look(self) -> None:
         """Draw the conclusions that are due, while this node leads."""
         if not self.is_leading:
@@ -182,10 +192,9 @@ class Vigil:
         reason = self._reason(name, row)
         if not reason or name in self._telling or (self._hears_few and self._offer(name)):
             return
-        self._telling[name] = None
         self._desk.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
         command = SetNode(node=name, state=NodeState.LOST)
-        self._proposals.put(command, lambda _: self._telling.pop(name, None))
+        self._telling[name] = self._proposals.put(command, lambda _: self._telling.pop(name, None))
 
     @property
     def _hears_few(self) -> bool:
@@ -213,6 +222,8 @@ class Vigil:
         # Perhaps the others only have not noticed yet.
         if self._is_heard_by_others(name) and self._loss(name).news_at <= self._desk.now:
             self._give_way(name)
+        if self._has_voters() and self._lease.led_at < self._loss(name).since:
+            return ""  # it may be cut off itself: its entry would be committed when all are back
         return self.silence(name)
 
     def silence(self, name: NodeName) -> str:
