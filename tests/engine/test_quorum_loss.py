@@ -4,8 +4,9 @@
 from itertools import combinations
 
 import pytest
-from scenario import SEC, cluster, spec, systemctl, where
+from scenario import MSEC, SEC, cluster, node_of, row, spec, systemctl, u, where
 
+from synod.base.ids import NodeName
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -84,3 +85,58 @@ def test_what_runs_everywhere_gets_no_node_reset(past: str) -> None:
     scatter(world)
     world.run(20 * SEC)
     assert (world["a"].boots, where(world, "db")) == (1, "a")
+
+
+def isolate(world: World, node: str) -> None:
+    """Let one node reach no other."""
+    for peer in world.machines:
+        if peer != node:
+            world.network.cut(node, peer)
+
+
+@pytest.mark.parametrize("is_rebooted", [False, True])
+def test_what_waits_for_news_of_a_rival_starts_when_its_node_is_back(*, is_rebooted: bool) -> None:
+    world = cluster(spec("db", nodes="b c"), spec("rival", nodes="b c", instances=None, conflicts="db"))
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    isolate(world, "b")
+    world.run(10 * SEC)
+    assert where(world, "db") == ""
+    if is_rebooted:
+        world["b"].power_cut()
+        world["b"].power_on()
+    join_up(world)
+    assert where(world, "db") == "c"
+
+
+def test_what_runs_everywhere_outlives_an_incarnation_in_the_log_as_well() -> None:
+    world = cluster(spec("db", nodes="a"), spec("cache", nodes="a", instances=None))
+    world.run(3 * SEC)
+    for name in ("db", "cache"):
+        systemctl(world, "a", "start", name)
+    isolate(world, "a")
+    world.run(10 * SEC)
+    world.network.heal_all()
+    world.run_until(lambda: "+" in node_of(world, "b").state.nodes[NodeName("a")].boot, "it is a new one")
+    assert not row(world, "cache").is_seen_gone
+    world.run(SEC)
+    assert row(world, "cache").is_seen_up
+
+
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("is_leader_alone", [False, True])
+def test_a_leader_that_was_cut_off_brings_no_verdicts_back(seed: int, *, is_leader_alone: bool) -> None:
+    """It has missed the others; said after all were back, that stopped what is bound to their units."""
+    web = spec("web", nodes="c", binds_to="db", after="db", instances=None)
+    world = cluster(spec("db", nodes="b", instances=None), web, seed=seed)
+    world.run(3 * SEC + seed * 13 * MSEC)
+    systemctl(world, "c", "start", "web")
+    assert world.leader() is world["a"]
+    if is_leader_alone:
+        isolate(world, "a")
+    else:
+        scatter(world)
+    world.run(3 * SEC)
+    join_up(world)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 1)

@@ -669,6 +669,8 @@ def test_who_cannot_be_heard_may_run_what_had_no_number(log: Log) -> None:
     assert row.spec == UnitSpec(unit=APP)
     assert list(row.found) == [B]
     log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b1+1"))
+    assert list(row.found) == [B], "without a reboot it may have run on: its node is to say"
+    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="b2"))
     assert row.found == {}
 
 

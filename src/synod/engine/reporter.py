@@ -96,6 +96,7 @@ class Reporter:
             if change is not None and not change.refusal:
                 desk.is_registered = True
                 desk.touch([*desk.specs, *desk.state.rows])
+                self._tell_again()
 
         row = desk.state.nodes[desk.me]
         command = SetNode(
@@ -107,6 +108,14 @@ class Reporter:
             since=row.since if has_fuse is not None else None,
         )
         self._proposals.put(command, settled, patience=FOR_EVER)
+
+    def _tell_again(self) -> None:
+        """Report what ran on, or stayed down, while this node was lost: no change of state would tell."""
+        desk = self._desk
+        for unit, row in desk.state.rows.items():
+            if row.observed.get(desk.me) == UNHEARD and desk.me not in row.found:
+                self._observed[unit] = self._state(unit)
+                self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
 
     def compare_again(self) -> None:
         """Note that the log may know other annotations of this node than before."""

@@ -51,9 +51,9 @@ def void(
         if lost_at is not None and (adoption.is_free(row, node, specs) or row.found.get(node, 0) > lost_at):
             row.observed[node] = adoption.UNHEARD
             continue
-        if row.found.pop(node, None) is not None:
+        was_in_the_way = row.observed.pop(node, "inactive") not in DOWN_STATES  # of a rival, for one
+        if row.found.pop(node, None) is not None or (was_in_the_way and grant is None):
             units.append(unit)
-        row.observed.pop(node, None)
     return units
 
 

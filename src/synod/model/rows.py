@@ -232,6 +232,10 @@ class NodeRow:
         """Whether new grants may go to this node."""
         return self.state is NodeState.ONLINE and not self.is_drained and self.role is not RoleWish.WITNESS
 
+    def is_same_boot(self, incarnation: str) -> bool:
+        """Whether an incarnation follows this one without a reboot; it counts on after a "+" then."""
+        return incarnation.partition("+")[0] == self.boot.partition("+")[0]
+
     def attribute(self, name: str) -> str | None:
         """Return an attribute, set or built in; None when the node does not have it."""
         if name == NAME:

@@ -222,8 +222,8 @@ class ClusterState:
             return Change(refusal=f"this incarnation of '{command.node}' was fenced; it may not come back")
         units: list[UnitName] = []
         if command.boot and command.boot != row.boot:
-            # Nothing survives a reboot: the new incarnation is the proof for the grants of the old one.
-            units = self._void(command.node, index)
+            # The new incarnation is the proof for the grants of the old one; a reboot, for all else too.
+            units = self._void(row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
             row.boot, row.has_fuse = command.boot, True
         if command.boot and command.has_fuse is not None:
             row.has_fuse = command.has_fuse
