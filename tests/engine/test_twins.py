@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Two clusters get the same commands, and in one of them all agents are killed between any two.
+
+Nobody has to know what the commands should do: the twins must not differ, neither in what runs and how often
+it was started, nor in a fuse or a reset.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import pytest
+from scenario import MSEC, SEC, cluster, on, u, where
+
+from synod.engine.guard import FUSE
+from synod.engine.requests import StartUnits, StopUnits
+from synod.model.spec import UnitSpec
+from synod.sim.clock import Dice
+from synod.sim.world import World
+
+NAMES: Final = ("disk", "db", "web")
+ORDERED: Final = ("requires", "binds_to", "part_of", "wants", "upholds", "requisite")
+KEYS: Final = (*ORDERED, "conflicts", "on_failure", "on_success", "after", "requires_any")
+
+
+def crash(world: World, node: str, name: str) -> None:
+    if node in where(world, name):
+        world[node].services.crash(u(name))
+
+
+def reboot(world: World, node: str, _: str) -> None:
+    world[node].shut_down(is_reboot=True)
+    world.run(8 * SEC)
+
+
+def isolate(world: World, node: str, _: str) -> None:
+    for peer in world.machines:
+        if peer != node:
+            world.network.cut(node, peer)
+    world.run(10 * SEC)
+    world.network.heal_all()
+    world.run(3 * SEC)
+
+
+DEEDS: Final[tuple[Callable[[World, str, str], object], ...]] = (
+    *(lambda w, node, name, verb=verb: w.systemctl(node, verb, u(name))
+      for verb in ("start", "start", "start", "stop", "restart")),
+    lambda w, node, name: w.synodctl(node, StartUnits(unit=u(name), is_waiting=False)),
+    lambda w, node, name: w.synodctl(node, StopUnits(unit=u(name), is_waiting=False)),
+    crash, reboot, isolate,
+)  # fmt: skip
+
+
+def draw_spec(dice: Dice, name: str) -> UnitSpec:
+    keys: dict[str, object] = {"instances": None if dice.chance(0.35) else 1}
+    if earlier := NAMES[: NAMES.index(name)]:
+        key, other = dice.pick(KEYS), dice.pick(earlier)
+        keys |= dict.fromkeys((key, "after") if key in ORDERED else (key,), other)
+    return on(name, *dice.pick(("a", "b", "c", "ab", "ac", "bc")), **keys)
+
+
+def life(seed: int, *, is_harassed: bool) -> Iterator[object]:
+    """Yield what is to be seen after each deed, until one is left waiting."""
+    dice = Dice("twins", seed)
+    specs = {name: draw_spec(dice, name) for name in NAMES}
+    world = cluster(*specs.values())
+    world.run(3 * SEC)
+    machines = world.machines.values()
+    for _ in range(8):
+        name = dice.pick(NAMES)
+        call = dice.pick(DEEDS)(world, dice.pick(specs[name].nodes), name)
+        world.run(2 * SEC)
+        status = getattr(call, "status", 0)
+        if status is None or not all(machine.is_on for machine in machines):
+            return
+        for machine in machines:
+            if is_harassed:
+                machine.kill_agent()
+            world.run(1500 * MSEC)
+        runs = {one: sum(machine.services.runs(u(one)) for machine in machines) for one in NAMES}
+        nodes = [(machine.boots, machine.services.show(FUSE).active) for machine in machines]
+        yield status, {one: where(world, one) for one in NAMES}, runs, nodes
+
+
+@pytest.mark.parametrize("seed", range(16))
+def test_agents_that_are_killed_at_rest_make_no_difference(seed: int) -> None:
+    assert list(life(seed, is_harassed=True)) == list(life(seed, is_harassed=False))
