@@ -4,9 +4,11 @@
 from itertools import combinations
 
 import pytest
-from scenario import MSEC, SEC, cluster, node_of, row, spec, systemctl, u, where
+from scenario import MSEC, SEC, cluster, node_of, row, said, spec, systemctl, u, where
 
 from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.events import Tick
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -140,3 +142,19 @@ def test_a_leader_that_was_cut_off_brings_no_verdicts_back(seed: int, *, is_lead
     world.run(3 * SEC)
     join_up(world)
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 1)
+
+
+def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
+    """As the last one of a pair may be, within milliseconds. A proof names the entry of the verdict."""
+    world = cluster(spec("db", nodes="b"))
+    world.run(3 * SEC)
+    leader = node_of(world, "a")
+    world["b"].power_cut()
+    world.run_until(lambda: bool(said(world["a"], MessageId.NODE_LOST)), "b is missed")
+    first = leader.ledger.last_index
+    for is_leading in (False, True):
+        leader.leader_changed(NodeName("a"), is_leading=is_leading, confirmed_at=leader.desk.now)
+    world["a"].agent.step(Tick())  # type: ignore[union-attr]
+    world.run(SEC)
+    assert len(said(world["a"], MessageId.NODE_LOST)) == 2
+    assert leader.state.nodes[NodeName("b")].since == first

@@ -193,7 +193,8 @@ class Vigil:
         if not reason or name in self._telling or (self._hears_few and self._offer(name)):
             return
         self._desk.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
-        command = SetNode(node=name, state=NodeState.LOST)
+        # One that was withdrawn may be in the log: a second would void the proofs that name the first.
+        command = SetNode(node=name, state=NodeState.LOST, since=row.since)
         self._telling[name] = self._proposals.put(command, lambda _: self._telling.pop(name, None))
 
     @property
