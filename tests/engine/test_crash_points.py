@@ -230,3 +230,7 @@ def test_a_start_that_finds_no_lease_under_a_new_agent_is_made_again(msec: int) 
     world["a"].kill_agent()
     world.run(10 * SEC)
     assert where(world, "db") == "a"
+
+
+def test_an_open_gate_without_a_grant_asks_no_fuse_of_the_next_agent() -> None:
+    assert list(inherited(NodeName("a"), {u("db"): Epoch(7), u("web"): Epoch(0)}, {})) == [u("db")]

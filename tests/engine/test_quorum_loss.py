@@ -4,11 +4,13 @@
 from itertools import combinations
 
 import pytest
-from scenario import MSEC, SEC, cluster, node_of, row, said, spec, systemctl, u, where
+from scenario import MSEC, SEC, cluster, node_of, row, said, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.events import Tick
+from synod.engine.requests import ConfirmOff
+from synod.engine.vigil import SILENT_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -158,3 +160,36 @@ def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
     world.run(SEC)
     assert len(said(world["a"], MessageId.NODE_LOST)) == 2
     assert leader.state.nodes[NodeName("b")].since == first
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_leader_without_a_majority_writes_no_verdict(seed: int) -> None:
+    """It could not be withdrawn from that leader's own log."""
+    world = cluster(seed=seed)
+    world.run(3 * SEC + seed * 31 * MSEC)
+    scatter(world)
+    world.run(3 * SEC)
+    assert said(world["a"], MessageId.NODE_LOST) == []
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_leader_with_a_majority_knows_so_in_time_for_its_verdict(seed: int) -> None:
+    world = cluster(seed=seed)
+    world.run(3 * SEC + seed * 31 * MSEC)
+    world["b"].power_cut()
+    world.run_until(lambda: "b" not in node_of(world, "a").desk.connected, "b is silent")
+    world.run(SILENT_USEC + 10 * MSEC)
+    assert len(said(world["a"], MessageId.NODE_LOST)) == 1
+
+
+def test_what_waits_for_news_of_a_rival_starts_on_an_administrator_s_word() -> None:
+    world = cluster(spec("db", nodes="b c"), spec("rival", nodes="b c", instances=None, conflicts="db"))
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    world["b"].power_cut()
+    world.run(10 * SEC)
+    assert where(world, "db") == ""
+    assert synodctl(world, "a", ConfirmOff(node=NodeName("b"))).status == 0
+    world.run(SEC)
+    assert where(world, "db") == "c"

@@ -7,9 +7,10 @@ Storms give a cluster ten minutes to come to rest, and do not see a wait that en
 from collections.abc import Callable
 
 import pytest
-from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
+from scenario import SEC, behave, cluster, on, said, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.messages import MessageId
 from synod.engine.requests import MoveTo, StopUnits
 from synod.sim.world import World
 
@@ -70,3 +71,13 @@ def test_it_waits_for_no_provider_that_does_not_come(instances: int | None, fate
     assert where(world, "web") == home
     waiter = world[home].services.show(UnitName("synod-await@db.service.service"))
     assert not waiter.job, "it would swallow the wish of the next start"
+
+
+def test_a_provider_that_is_on_its_way_up_is_not_reported_as_refused() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "a", "c", prefer="c:100", wants="db"))
+    behave(world, "db", start_usec=3 * SEC)
+    systemctl(world, "c", "start", "web")
+    synodctl(world, "a", MoveTo(unit=u("web"), node=NodeName("a")))
+    world.run(5 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "a")
+    assert said(world["a"], MessageId.UNIT_REFUSED) == []

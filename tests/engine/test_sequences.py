@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import pytest
-from scenario import SEC, cluster, on, row, synodctl, systemctl, u, where
+from scenario import SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
 from synod.model.command import Desired
@@ -135,3 +135,15 @@ def test_a_crash_is_not_taken_for_a_stop_that_is_over() -> None:
     world["b"].services.crash(u("db"))
     world.run(SEC)
     assert where(world, "web") == "c"
+
+
+def test_what_is_part_of_a_last_instance_outlives_the_shutdown_of_that_one_s_node() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", part_of="db", after="db"))
+    world.run(3 * SEC)
+    for name in HOMES:
+        systemctl(world, HOMES[name], "start", name)
+    world.run(SEC)
+    behave(world, "db", stop_usec=SEC)
+    world["b"].shut_down(is_reboot=False)
+    world.run(10 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "c")
