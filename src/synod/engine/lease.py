@@ -86,8 +86,9 @@ class Lease:
         self._asking: list[tuple[NodeName, int]] = []
         self._confirming: list[tuple[NodeName, int]] = []
         self._token = 0
-        self._confirming_since = self.led_at = Usec(0)
-        """When this node last asked whether it leads; and the last time of which a majority has said so."""
+        self._confirming_since = Usec(0)
+        self.led_at = Usec(0)
+        """When this node last asked whether it leads, of the questions that a majority has said yes to."""
         self.is_void = False
         """Whether this node renews its lease no more, until its agent or the machine starts anew."""
 

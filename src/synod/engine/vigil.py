@@ -11,7 +11,8 @@ Two things contradict a silence: a peer that hears the node on its stream, for a
 answer of the node to a datagram, by whichever way, for as long as a lease, unless gossip misses it again. A
 leader that stood still lately, or whose own link is down, concludes nothing from any silence. One that
 hears less than half of the others would lead no more if the nodes voted; where they do not, it offers the
-office to those that it does not hear before it calls them lost.
+office to those that it does not hear before it calls them lost. Where they do, it concludes nothing from a
+silence until a majority has confirmed its office since.
 """
 
 from collections.abc import Callable

@@ -50,7 +50,7 @@ class Paths:
 
     @property
     def memos(self) -> Path:
-        """One file for each unit with Instances=all: how far this node is with it."""
+        """One file for each unit of which the next agent has to know more than the log and PID 1 tell."""
         return self.runtime / "memo"
 
     @property
