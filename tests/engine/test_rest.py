@@ -1,19 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What a cluster costs in which nothing happens."""
 
+import cProfile
 from collections import Counter
 
 import pytest
 from scenario import DB, MSEC, SEC, cluster, node_of, on, systemctl
 
+from synod.base.usec import Usec
 from synod.engine import events
 from synod.engine.desk import Desk
 from synod.engine.effects import Effect, Send
 from synod.engine.lease import RENEW_USEC, Lease, LeaseTiming
 from synod.engine.messages import LeaseRequest
+from synod.engine.node import Node
+from synod.engine.vigil import Vigil
+from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState
 from synod.model.rows import NodeRow
 from synod.sim.machine import Machine
+from synod.sim.storms import make_storm, play
 from synod.sim.world import World
 
 SECONDS = 10
@@ -45,6 +51,52 @@ def test_all_leases_share_one_confirmation(nodes: str) -> None:
 
 def test_a_leader_has_no_timer_but_for_heartbeats_and_leases() -> None:
     assert rest(cluster(DB))["Tick"] == pytest.approx(4, abs=0.2)
+
+
+@pytest.mark.parametrize("nodes", ["abc", "abcdefghi"])
+def test_the_leader_looks_at_all_nodes_no_more_often_when_there_are_more(nodes: str) -> None:
+    world = cluster(DB, nodes=nodes)
+    world.run(5 * SEC)
+    with cProfile.Profile() as calls:
+        world.run(SECONDS * SEC)
+    (count,) = [one.callcount for one in calls.getstats() if one.code is Vigil._judge.__code__]
+    assert count / (len(nodes) - 1) / SECONDS == pytest.approx(4, abs=0.5), "twice for each renewal"
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_step_that_ends_with_the_log_leaves_nothing_undone(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inner, spared = Node.step, list[events.Event]()
+
+    def step(node: Node, event: events.Event, now: Usec) -> tuple[Effect, ...]:
+        effects = inner(node, event, now)
+        is_judging = node._parts.clients.deadline is not None  # who waits is looked at by the clock
+        if events.is_for_the_log(event) and not is_judging:
+            spared.append(event)
+            assert inner(node, events.ClientGone(client=0), now) == (), event
+        return effects
+
+    monkeypatch.setattr(Node, "step", step)
+    play(make_storm(seed))
+    assert len(spared) > 100
+
+
+def test_the_news_of_a_commit_goes_with_the_plan_that_follows_from_it() -> None:
+    world = cluster(on("db", "b"))
+    world.run(3 * SEC)
+    inner, sent = world.step, list[list[int]]()
+
+    def step(machine: Machine, event: events.Event) -> tuple[Effect, ...]:
+        effects = inner(machine, event)
+        to_b = [one.message for one in effects if isinstance(one, Send) and one.peer == "b"]
+        sent.append([len(one.entries) for one in to_b if isinstance(one, AppendEntries)])
+        return effects
+
+    world.step = step  # type: ignore[method-assign]
+    assert systemctl(world, "b", "start", "db").status == 0
+    assert [0, 1] not in sent
+    assert sent.count([1]) >= 2, "the wish and the plan"
 
 
 def test_no_lease_gets_older_by_waiting_for_the_others() -> None:

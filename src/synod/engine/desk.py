@@ -9,6 +9,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.effects import Effect, Look, MarkStop, RemoveGrant, Report, RunJob, Send, UnmarkStop
 from synod.engine.messages import Barrier, BarrierDone, Direct, Order, OrderDone, Passable, Relay
+from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState, RoleWish
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
@@ -78,6 +79,8 @@ class Desk:
         self._doubts: dict[UnitName, int] = {}
         """Units whose gate was closed, or that were in doubt, with the look that is awaited."""
         self._tray: list[Effect] = []
+        self._notices: dict[NodeName, int] = {}
+        """Where on the tray the mere news of a commit lies, for each peer."""
         self._looks = self._jobs = 0
         self._starts, self._stops = dict[int, UnitName](), dict[int, UnitName]()
         self._marked: dict[UnitName, None] = dict.fromkeys(stops)
@@ -89,9 +92,16 @@ class Desk:
         """Add an effect of this step."""
         self._tray.append(effect)
 
+    def replicate(self, peer: NodeName, message: AppendEntries, *, is_notice: bool) -> None:
+        """Send entries; they take the place of the mere news of a commit, which they carry as well."""
+        place = self._notices.pop(peer, len(self._tray))
+        self._tray[place : place + 1] = [Send(peer=peer, message=message)]
+        if is_notice:
+            self._notices[peer] = place
+
     def take(self) -> tuple[Effect, ...]:
         """Empty the tray."""
-        effects, self._tray = tuple(self._tray), []
+        effects, self._tray, self._notices = tuple(self._tray), [], {}
         return effects
 
     def run(self, verb: str, unit: UnitName) -> int:

@@ -2,10 +2,11 @@
 """Everything that can happen to a node."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.messages import Direct, Relay
+from synod.engine.messages import Direct, LeaseRequest, Relay
 from synod.engine.requests import Request
 from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
@@ -13,6 +14,9 @@ from synod.ledger.events import Answered
 from synod.ledger.messages import Message
 from synod.model.spec import UnitSpec
 from synod.model.unit import LocalUnit
+
+_FOR_THE_LOG: Final = Message | LeaseRequest
+"""A request for a lease only asks the log whether this node leads."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -227,3 +231,10 @@ Event = (
     | ClientGone
     | JobDropped
 )
+
+
+def is_for_the_log(event: Event) -> bool:
+    """Whether an event is news to the parts of a node only by what the log, or the time, makes of it."""
+    if isinstance(event, Received):
+        return isinstance(event.message, _FOR_THE_LOG)
+    return isinstance(event, Tick | Persisted)

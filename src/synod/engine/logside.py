@@ -12,6 +12,7 @@ from synod.ledger import effects, events
 from synod.ledger.core import LogCore
 from synod.ledger.entries import ReqId
 from synod.ledger.membership import Operation
+from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState, RoleWish
 
 GIVE_WAY_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -136,14 +137,17 @@ class LogSide:
         """Who may lead: a voter, or every node where none votes."""
         return self._ledger.voters or tuple(self._desk.state.nodes)
 
-    def drive(self, consumer: Consumer) -> None:
-        """Feed what waits, and pass on what comes of it."""
+    def drive(self, consumer: Consumer) -> bool:
+        """Feed what waits, and pass on what comes of it; return whether that was more than messages."""
         inbox, self._inbox = self._inbox, []
+        committed, is_news = self._ledger.commit_index, False
         for event in inbox:
             if isinstance(event, events.Propose) and self._is_leader_out_of_reach:
                 continue  # the ledger would wait for an answer to what was sent nowhere; it is repeated
             for effect in self._ledger.step(event, self._desk.now):
                 self._pass_on(effect, consumer)
+                is_news = is_news or not isinstance(effect, effects.Send)
+        return is_news or self._ledger.commit_index != committed
 
     @property
     def _is_leader_out_of_reach(self) -> bool:
@@ -152,10 +156,12 @@ class LogSide:
 
     def _pass_on(self, effect: effects.Effect, consumer: Consumer) -> None:
         match effect:
-            case effects.Persist() | effects.Ask():
-                self._desk.put(effect)
+            case effects.Send(peer=peer, message=AppendEntries() as message):
+                self._desk.replicate(peer, message, is_notice=effect.can_wait)
             case effects.Send(peer=peer, message=message):
                 self._desk.put(Send(peer=peer, message=message))
+            case effects.Persist() | effects.Ask():
+                self._desk.put(effect)
             case effects.Committed():
                 consumer.applied(effect)
             case effects.Install():

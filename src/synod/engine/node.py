@@ -7,7 +7,7 @@ Law 2: the node does not know which engine orders its log. It proposes, and cons
 Law 3: until this agent's registration is applied, the stream is a replay and nothing is done from it.
 
 One step: digest the event; then, until nothing is left, feed the log, apply what it committed, bring the
-touched units in line, answer who waits, plan when leading.
+touched units in line, answer who waits, plan when leading. A heartbeat ends with the log: no part looks.
 """
 
 from collections.abc import Mapping
@@ -91,6 +91,8 @@ class Node:
             lease=lease or LeaseTiming(),
         )
         self._switchboard = Switchboard(self.desk, self._parts, self._log)
+        self._due: Usec | None = Usec(0)
+        """The deadline of the parts, as their last look has left it."""
 
     @property
     def readiness(self) -> Readiness:
@@ -129,19 +131,18 @@ class Node:
     @property
     def deadline(self) -> Usec | None:
         """Earliest time at which step() wants a Tick."""
-        parts = self._parts
-        first = sooner(self.ledger.deadline, parts.duty.deadline)
-        for part in parts.ticking:
-            if (due := part.deadline) is not None:
-                first = sooner(first, due)
-        return sooner(first, sooner(parts.vigil.deadline, parts.tiebreak.deadline))
+        return sooner(self.ledger.deadline, self._due)
 
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         """Digest one event and return what is to be done, in this order."""
         self.desk.now = self._parts.proposals.now = now
+        is_early = self._due is None or now < self._due
         self._digest(event)
+        if is_early and events.is_for_the_log(event) and not self._log.drive(self):
+            return self.desk.take()
         for _ in range(ROUNDS_MAX):
             if not self._advance():
+                self._due = self._parts.deadline
                 return self.desk.take()
         raise AssertionError("the node does not come to rest")
 
@@ -257,10 +258,9 @@ class Node:
         now, deadline = self.desk.now, self.ledger.deadline
         if deadline is not None and deadline <= now:
             self._log.post(log_events.Tick())
-        for part in self._parts.ticking:
-            if (due := part.deadline) is not None and due <= now:
-                part.tick()
-        self._parts.duty.tick(self.ledger.voters, self.ledger.learners, self._log.lag)
+        if self._due is not None and self._due <= now:
+            self._parts.tick(now)
+            self._parts.duty.tick(self.ledger.voters, self.ledger.learners, self._log.lag)
         if self.desk.is_witness:
             self._log.give_way()
 

@@ -4,7 +4,7 @@
 from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
-from synod.base.usec import Usec
+from synod.base.usec import Usec, sooner
 from synod.engine.barriers import Barriers
 from synod.engine.clients import Clients
 from synod.engine.desk import Desk
@@ -106,3 +106,18 @@ class Parts:
             self.proposals, self.barriers, self.mirrors, self.patience, self.clients, self.holds,
             self.orders, self.farewell, self.reporter, self.resets, self.lease,
         )  # fmt: skip
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the first of them wants to be looked at."""
+        first = self.duty.deadline
+        for part in self.ticking:
+            if (due := part.deadline) is not None:
+                first = sooner(first, due)
+        return sooner(first, sooner(self.vigil.deadline, self.tiebreak.deadline))
+
+    def tick(self, now: Usec) -> None:
+        """Let those do their work whose time has come."""
+        for part in self.ticking:
+            if (due := part.deadline) is not None and due <= now:
+                part.tick()
