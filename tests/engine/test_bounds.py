@@ -6,15 +6,16 @@ from scenario import SEC, cluster, on, spec, systemctl, u
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.bounds import COMMIT_USEC, HEARING_USEC, Bound, bounds
+from synod.engine.bounds import BRISK_HEARING_USEC, COMMIT_USEC, HEARING_USEC, Bound, bounds
 from synod.engine.events import DevicesLoaded
 from synod.engine.fencing import ANSWER_USEC
 from synod.engine.lease import LeaseTiming
+from synod.engine.vigil import MISSED_USEC
 from synod.ledger.timing import Timing
 from synod.model.command import Found, NodeState, ReportDevices, ReportSpecs, SetNode, SpecReport
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.net.settings import StreamSettings
+from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
 from synod.sim.world import World
 
 A, B, C = map(NodeName, "abc")
@@ -44,7 +45,9 @@ def bound_of(state: ClusterState, *voters: NodeName) -> Bound:
 
 def test_the_time_to_miss_a_stream_is_that_of_the_streams() -> None:
     settings = StreamSettings()
-    assert settings.heartbeat_usec * settings.heartbeats_missed_max + settings.check_usec == HEARING_USEC
+    assert CALM_HEARTBEAT_USEC + settings.stall_usec + settings.check_usec == HEARING_USEC
+    assert settings.heartbeat_usec + settings.stall_usec + settings.check_usec == BRISK_HEARING_USEC
+    assert CALM_HEARTBEAT_USEC + settings.check_usec == MISSED_USEC
 
 
 def test_the_lease_and_the_leader_s_election() -> None:
@@ -58,14 +61,14 @@ def test_the_lease_and_the_leader_s_election() -> None:
 
 
 def test_a_short_lease_waits_for_the_election() -> None:
-    short = LeaseTiming(lease=Usec(1 * SEC))
+    short = LeaseTiming(lease=Usec(SEC // 2))
     (bound,) = bounds(state_of(UnitSpec(unit=ONE)), TIMING, short, (A, B, C))
     assert bound.worst_of_leader == 2 * TIMING.election_max + COMMIT_USEC
 
 
 def test_leases_may_count_from_the_end_of_an_election_of_etcds_whoever_led_the_nodes() -> None:
     (bound,) = bounds(state_of(UnitSpec(unit=ONE)), TIMING, LEASE, (), Usec(2 * SEC))
-    assert bound.worst == bound.worst_of_leader == 9_350_000
+    assert bound.worst == bound.worst_of_leader == 9_650_000
 
 
 def test_what_can_run_nowhere_else_has_no_bound() -> None:
@@ -97,7 +100,7 @@ def test_each_fence_device_may_have_to_be_waited_for() -> None:
     assert 2 * ANSWER_USEC < bound.worst < 2 * ANSWER_USEC + 2 * SEC
     # As long as it burns a fuse, that comes first.
     state.nodes[B].has_fuse = True
-    assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * HEARING_USEC + COMMIT_USEC
+    assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * BRISK_HEARING_USEC + COMMIT_USEC
 
 
 def test_without_a_majority_nothing_is_taken_over() -> None:

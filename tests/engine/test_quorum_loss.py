@@ -8,9 +8,9 @@ from scenario import MSEC, SEC, cluster, node_of, row, said, spec, synodctl, sys
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.events import Tick
+from synod.engine.events import ClientGone
 from synod.engine.requests import ConfirmOff
-from synod.engine.vigil import SILENT_USEC
+from synod.engine.vigil import MISSED_USEC, SILENT_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -156,10 +156,38 @@ def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
     first = leader.ledger.last_index
     for is_leading in (False, True):
         leader.leader_changed(NodeName("a"), is_leading=is_leading, confirmed_at=leader.desk.now)
-    world["a"].agent.step(Tick())  # type: ignore[union-attr]
+    world["a"].agent.step(ClientGone(client=0))  # type: ignore[union-attr]
     world.run(SEC)
     assert len(said(world["a"], MessageId.NODE_LOST)) == 2
     assert leader.state.nodes[NodeName("b")].since == first
+
+
+@pytest.mark.parametrize("seed", range(16))
+def test_a_leader_does_not_give_way_to_who_misses_a_dead_node_a_heartbeat_later(seed: int) -> None:
+    world = cluster(seed=seed)
+    world.run(3 * SEC)
+    term = node_of(world, "a").ledger.term
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(2 * SEC)
+    assert node_of(world, "a").ledger.term == term
+
+
+def giving_way(seed: int) -> int:
+    """Cut the leader's link to one node; return how long after that was noticed the third one leads."""
+    world = cluster(seed=seed)
+    world.run(3 * SEC)
+    world.network.cut(NodeName("a"), NodeName("b"))
+    world.run_until(lambda: "b" not in node_of(world, "a").desk.connected, "b is silent")
+    since = world.clock.now
+    world.run_until(lambda: world.leader() is world["c"], "c leads")
+    return world.clock.now - since
+
+
+def test_a_leader_gives_way_sooner_for_a_node_that_answers_by_way_of_another() -> None:
+    """Not always: gossip may be waiting for another answer."""
+    spans = sorted(map(giving_way, range(8)))
+    assert spans[len(spans) // 2] < SILENT_USEC + 50 * MSEC
+    assert spans[-1] < MISSED_USEC + 50 * MSEC
 
 
 @pytest.mark.parametrize("seed", range(8))

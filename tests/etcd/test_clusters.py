@@ -6,6 +6,7 @@ from etcd_cluster import Service, make_etcd_storm
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.bounds import COMMIT_USEC, HEARING_USEC
 from synod.engine.views import list_bounds
 from synod.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
@@ -106,7 +107,7 @@ def test_the_bound_holds_when_a_last_word_appears_after_etcds_election() -> None
     service.cut = dict.fromkeys(others, since + VACANCY_USEC)
     world[home].power_cut()
     world.run_until(lambda: bool(world.active(WEB)), "web elsewhere")
-    assert 0 <= bound["lease_of_leader_usec"] - (world.clock.now - since) < VACANCY_USEC
+    assert 0 <= bound["lease_of_leader_usec"] - (world.clock.now - since) < 2 * HEARING_USEC + COMMIT_USEC
 
 
 def test_an_agent_that_starts_without_etcd_knows_who_depends_on_its_units() -> None:

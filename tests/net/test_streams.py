@@ -19,7 +19,7 @@ from synod.base.errors import SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.net.authority import create_authority, fingerprint
-from synod.net.settings import StreamSettings
+from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
 from synod.net.streams import PeerAddress
 from synod.net.tls import ALPN_PEER, client_context
 from synod.wire.frames import encode_frame
@@ -124,6 +124,30 @@ async def test_an_idle_connection_stays(cluster: Cluster) -> None:
         async with asyncio.timeout(0.6):
             await a.log.has("lost")
     assert b.pool.connected == ("a",)
+
+
+async def test_who_changes_the_pace_expects_it_of_its_peers(cluster: Cluster) -> None:
+    a, b = await cluster.pair()
+    a.pool.heartbeat_usec = b.pool.heartbeat_usec = Usec(60_000_000)
+    await asyncio.sleep(0.1)
+    heard = a.pool.heard(B)
+    await asyncio.sleep(0.5)  # twice what a silent peer was given
+    assert (a.pool.connected, a.pool.heard(B)) == ((B,), heard)
+    a.pool.heartbeat_usec = QUICK.heartbeat_usec
+    a.pool._check()
+    await a.log.has("lost b: no sign of life")
+
+
+async def test_a_heartbeat_that_is_nearly_due_goes_when_a_message_comes(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("synod.net.streams.NEARLY", 0.0)
+    monkeypatch.setattr("synod.net.link.NEARLY", 0.0)
+    a, b = await cluster.pair(StreamSettings(heartbeat_usec=Usec(60_000_000)))
+    heard = a.pool.heard(B)
+    assert a.pool.send(B, 1, b"news")
+    await asyncio.wait_for(until(lambda: a.pool.heard(B) != heard), WAIT_SEC)
+    assert b.received == [("a", 1, b"news")]
 
 
 @pytest.mark.parametrize("is_doubting", [True, False])
@@ -436,7 +460,7 @@ async def test_listening_everywhere_takes_both_families(cluster: Cluster) -> Non
 
 def test_the_default_times_fit_the_lease() -> None:
     settings = StreamSettings()
-    silence = settings.heartbeat_usec * settings.heartbeats_missed_max + settings.check_usec
+    silence = CALM_HEARTBEAT_USEC + settings.stall_usec + settings.check_usec
     assert silence <= 2000 * USEC_PER_MSEC  # below 40 % of LeaseSec=5: a stream is lost before units stop
     assert settings.queue_bytes_max >= settings.frame_bytes_max + 5
 

@@ -8,6 +8,7 @@ shared cluster in any state; the next one's fixture heals it.
 import contextlib
 import json
 import os
+import re
 import socket
 import subprocess
 import time
@@ -280,6 +281,11 @@ class Cluster:
 
     def journal(self, node: str, *match: str) -> str:
         return self.ok(node, "journalctl", "-b", "-o", "cat", "--no-pager", *match)
+
+    def pace(self, node: str) -> str:
+        """Return the milliseconds between a node's heartbeats; an agent begins with the shorter ones."""
+        agent = f"_SYSTEMD_INVOCATION_ID={self.invocation(node, 'synod.service')}"
+        return ["125", *re.findall(r"Heartbeats go every (\d+) ms", self.journal(node, agent))][-1]
 
     def cursor(self, node: str) -> str:
         """Return a place in the journal for ``since``."""

@@ -259,14 +259,17 @@ class RunningMember:
 
         What this node answers for is watched even when its annotation is gone.
         """
-        saved = self.membership
+        saved, seen = self.membership, (0, 0)
         while True:
             await asyncio.sleep(REFRESH_SEC)
-            self._surroundings.accompany(self.node.charges)
+            if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
+                seen = news  # else nothing has changed, and to find that out takes a look at every unit
+                self._surroundings.accompany(self.node.charges)
             members = self.members()
             self._fencer.members_are(self._others())
             if not self.node.desk.is_registered:
                 continue
+            self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
             if self.node.ledger.role is Role.LEADER:
                 self._keep_keys()
             if members != saved.members:

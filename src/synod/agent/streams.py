@@ -11,6 +11,7 @@ from typing import Protocol
 from synod.agent.membership import Member
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_MSEC
 from synod.engine.effects import Connect
 from synod.engine.events import Event, PeerConnected, PeerLost, Received
 from synod.engine.messages import Direct, Relay
@@ -18,6 +19,7 @@ from synod.ledger.messages import Message
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
 from synod.net.link import SILENCE
+from synod.net.settings import CALM_HEARTBEAT_USEC, HEARTBEAT_USEC
 from synod.net.streams import PeerAddress, StreamPool
 from synod.wire.messages import decode_message, encode_message
 
@@ -58,6 +60,7 @@ class Streams:
         self._is_replaying = is_replaying
         self._members = {member.name: member for member in members}
         self._refusals = 0
+        self._encoded: tuple[Message | Direct | Relay | None, bytes] = None, b""
         self.watch: Watch | None = None
         self._pool = StreamPool(
             identity, self, self._is_allowed, serve_join=join.serve if join is not None else None
@@ -79,7 +82,9 @@ class Streams:
 
     def send(self, peer: NodeName, message: Message | Direct | Relay) -> None:
         """Send, or drop when there is no stream."""
-        self._pool.send(peer, MESSAGE_KIND, encode_message(message))
+        if message != self._encoded[0]:  # mostly all peers are told the same, one after the other
+            self._encoded = message, encode_message(message)
+        self._pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
     def connect(self, effect: Connect) -> None:
         """Keep a stream to a member; what was known at the last start beats a replay of the past."""
@@ -101,6 +106,14 @@ class Streams:
         for name in [name for name in self._members if name not in kept]:
             del self._members[name]
         self._announce()
+
+    def keep_pace(self, *, has_devices: bool) -> None:
+        """Beat fast where a fence device can make use of the time; a lease takes as long either way."""
+        interval = HEARTBEAT_USEC if has_devices else CALM_HEARTBEAT_USEC
+        if interval != self._pool.heartbeat_usec:
+            self._pool.heartbeat_usec = interval
+            reason = "the cluster has fence devices" if has_devices else "no node has a fence device"
+            _logger.info("Heartbeats go every %d ms now: %s.", interval // USEC_PER_MSEC, reason)
 
     def offer_keys(self, peer: NodeName, data: bytes) -> None:
         """Hand gossip keys to a peer, or drop them when there is no stream."""

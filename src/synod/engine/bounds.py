@@ -27,8 +27,9 @@ from synod.model.recovery import refuges
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
 
-HEARING_USEC: Final = Usec(650 * USEC_PER_MSEC)
-"""Silence after which a stream is lost: StreamSettings' heartbeats, held equal by a test."""
+HEARING_USEC: Final = Usec(800 * USEC_PER_MSEC)
+BRISK_HEARING_USEC: Final = Usec(650 * USEC_PER_MSEC)
+"""Silence after which a stream is lost, without and with fence devices: held to the streams' by a test."""
 COMMIT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """For the entries between the proof and the start: several, each with a write on a majority of disks."""
 NONE: Final = Usec(0)
@@ -113,10 +114,14 @@ def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, office: U
     anew. ``office`` is the time of an election that has to come first.
     """
     devices = sum(1 for row in state.nodes.values() if node in row.fences)
-    missed = 2 * HEARING_USEC
+    missed = 2 * _hearing(state)
     if devices and not state.nodes[node].has_fuse:
         return Usec(max(office, missed) + SILENT_USEC + devices * ANSWER_USEC)
     return max(office, Usec(missed + lease.takeover))
+
+
+def _hearing(state: ClusterState) -> Usec:
+    return BRISK_HEARING_USEC if any(row.fences for row in state.nodes.values()) else HEARING_USEC
 
 
 def _office(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...]) -> Usec:
@@ -124,7 +129,7 @@ def _office(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...]) -
     latest = timing.election_max
     if any(state.nodes[name].role is RoleWish.WITNESS for name in voters if name in state.nodes):
         latest = Usec(2 * timing.election_max - timing.election_min)  # it lets the others begin
-    election = max(HEARING_USEC + timing.stream_loss_max, latest)
+    election = max(_hearing(state) + timing.stream_loss_max, latest)
     return Usec(election + (ELECTIONS - 1) * latest)
 
 

@@ -40,7 +40,8 @@ class Readiness:
         """Nodes that have spoken on the present stream, or by way of peers that still hear them: what others
         said before may be old.
         """
-        self._sequence = 1
+        self.sequence = 1
+        """Grows with every change of this node's exports."""
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes on which the unit is up."""
@@ -166,12 +167,12 @@ class Readiness:
             self._mine[unit] = epoch
         else:
             self._mine.pop(unit, None)
-        self._sequence += 1
+        self.sequence += 1
         self._desk.touch([unit])
         message = Ready(
             boot=self._desk.boot,
             agent=self._desk.agent,
-            sequence=self._sequence,
+            sequence=self.sequence,
             unit=unit,
             epoch=epoch,
             is_up=is_up,
@@ -184,7 +185,7 @@ class Readiness:
         """Tell a node, by a new way, all that this one exports."""
         exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._mine.items())
         message = Announce(
-            boot=self._desk.boot, agent=self._desk.agent, exports=exports, sequence=self._sequence
+            boot=self._desk.boot, agent=self._desk.agent, exports=exports, sequence=self.sequence
         )
         self._desk.send_by(helper, node, message)
 

@@ -35,6 +35,8 @@ RESET_USEC: Final = Usec(3 * USEC_PER_SEC)
 """After a reset stream: longer than an agent's restart."""
 SILENT_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """After a stream that fell silent: until the others have said whether they hear the node."""
+MISSED_USEC: Final = Usec(300 * USEC_PER_MSEC)
+"""After a stream that fell silent: until all have missed a node that is dead, whenever it last spoke."""
 ANSWER_USEC: Final = Usec(50 * USEC_PER_MSEC)
 """After a stream that fell silent: until a node that lives has answered a datagram, by whichever way."""
 GIVE_WAY_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -53,6 +55,11 @@ class _Loss:
     def news_at(self) -> Usec:
         """When the others have certainly said whether they hear it."""
         return Usec(self.since + SILENT_USEC)
+
+    @property
+    def missed_at(self) -> Usec:
+        """When nobody hears it any more, if it is dead."""
+        return Usec(self.since + MISSED_USEC)
 
     @property
     def patience(self) -> Usec:
@@ -111,7 +118,7 @@ class Vigil:
     def marks(self, name: NodeName) -> list[Usec]:
         """Say when silence() may come to another conclusion about a node that is not heard."""
         loss = self._loss(name)
-        marks = [loss.news_at, loss.patience, self._patience(name, loss)]
+        marks = [loss.news_at, loss.missed_at, loss.patience, self._patience(name, loss)]
         return marks if self._hearsay.deadline is None else [*marks, self._hearsay.deadline]
 
     def lost_at(self, name: NodeName) -> Usec:
@@ -221,12 +228,17 @@ class Vigil:
             return "its lease has run out"
         if name in self._desk.connected:
             return ""
-        # Perhaps the others only have not noticed yet.
-        if self._is_heard_by_others(name) and self._loss(name).news_at <= self._desk.now:
+        if self._is_heard_by_others(name) and self._is_only_out_of_reach(name):
             self._give_way(name)
         if self._has_voters() and self._lease.led_at < self._loss(name).since:
             return ""  # it may be cut off itself: its entry would be committed when all are back
         return self.silence(name)
+
+    def _is_only_out_of_reach(self, name: NodeName) -> bool:
+        """Whether who hears a node has not just failed to notice yet: a new leader counts leases anew."""
+        loss = self._loss(name)
+        is_alive = self._hearsay.is_vouched_for(name, loss.since)
+        return (loss.news_at if is_alive else loss.missed_at) <= self._desk.now
 
     def silence(self, name: NodeName) -> str:
         """Say why a node that is not heard counts as gone; empty when it may still be there."""

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_SEC
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.settings import StreamSettings
 from synod.net.sockets import is_answered
 from synod.wire.frames import FrameDecoder, encode_frame
@@ -23,6 +23,10 @@ HEARTBEAT: Final = 0
 
 SILENCE: Final = "no sign of life"
 """How the reason of a loss begins when nothing came any more; any other shows a machine that lives."""
+
+
+NEARLY: Final = 0.85
+"""Share of its interval after which a heartbeat goes with others, or when the loop is awake anyway."""
 
 
 UNANSWERED_MAX: Final = 9
@@ -91,24 +95,23 @@ class PeerLink(asyncio.Protocol):
         self._transport.write(frame)
         return True
 
-    def check(self) -> float:
+    def check(self, heartbeat_usec: Usec) -> float:
         """Send a heartbeat when idle, close when the peer is silent; return when to look again."""
-        now, interval = self._now(), self._settings.heartbeat_usec / USEC_PER_SEC
-        nearly = interval - self._settings.check_usec / USEC_PER_SEC / 2
-        if now - self._checked > 2 * interval:
+        now, interval = self._now(), heartbeat_usec / USEC_PER_SEC
+        stall = self._settings.stall_usec / USEC_PER_SEC
+        if now - self._checked > interval + stall / 4:
             # This loop slept, and with it the reading: give the peer one more interval to be heard.
-            self._heard = max(self._heard, now - (self._settings.heartbeats_missed_max - 1) * interval)
+            self._heard = max(self._heard, now - stall)
         passed, self._checked = now - self._checked, now
-        if now - self._heard > self._settings.heartbeats_missed_max * interval:
+        if now - self._heard > interval + stall:
             self.close(f"{SILENCE} for {now - self._heard:.1f}s")
             return now
-        if now - self._sent > nearly:
+        if now - self._sent > NEARLY * interval:
             self.send(HEARTBEAT, b"")
         if self._settings.is_doubting:
             self._look_for_answers(passed)
             return now
-        lost_at = self._heard + self._settings.heartbeats_missed_max * interval
-        return min(self._sent + interval, lost_at)
+        return min(self._sent, self._heard + stall) + interval
 
     def _look_for_answers(self, passed: float) -> None:
         """Doubt the peer when its kernel has not answered for some looks."""

@@ -8,10 +8,11 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.wire.frames import FRAME_BYTES_MAX
 
 HEARTBEAT_USEC: Final = Usec(125 * USEC_PER_MSEC)
-HEARTBEATS_MISSED_MAX: Final = 5
-"""With the interval: a silent peer is lost after 0.63 s, so that a fenced failover ends within a second.
-Less would take a machine for dead whose scheduler or disk stalls.
-"""
+"""With the stall: a silent peer is lost after 0.63 s, so that a fenced failover ends within a second."""
+CALM_HEARTBEAT_USEC: Final = Usec(275 * USEC_PER_MSEC)
+"""Where every failover waits for a lease: so seldom that the log's own heartbeats take their place."""
+STALL_USEC: Final = Usec(500 * USEC_PER_MSEC)
+"""Less would take a machine for dead whose scheduler or disk stalls."""
 CHECK_USEC: Final = Usec(25 * USEC_PER_MSEC)
 """Between two looks at all streams: what a silence may last longer than it should."""
 DIAL_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -29,9 +30,9 @@ class StreamSettings:
     """Limits and times of streams."""
 
     heartbeat_usec: Usec = HEARTBEAT_USEC
-    """A side that sent nothing for that long, to the nearest check, sends a heartbeat."""
-    heartbeats_missed_max: int = HEARTBEATS_MISSED_MAX
-    """A peer silent for that many intervals is lost; noticed at the next check."""
+    """A side that sent nothing for that long, or nearly, sends a heartbeat."""
+    stall_usec: Usec = STALL_USEC
+    """A peer whose heartbeat is later than this is lost; noticed at the next check."""
     check_usec: Usec = CHECK_USEC
     """Between two looks at all streams at the least: one is had when a stream wants it, not sooner."""
     is_doubting: bool = False

@@ -22,6 +22,7 @@ them.
 
 import asyncio
 import contextlib
+import math
 import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -31,7 +32,7 @@ from synod.base.errors import PeerError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
 from synod.net.keys import TlsIdentity
-from synod.net.link import HEARTBEAT, PeerLink
+from synod.net.link import HEARTBEAT, NEARLY, PeerLink
 from synod.net.server import JoinHandler, StreamServer
 from synod.net.settings import StreamSettings
 from synod.net.sockets import connect, explain
@@ -82,6 +83,8 @@ class StreamPool:
         """Prepare, without I/O; raise PeerError for a broken identity."""
         self.node = identity.node
         self.settings = settings or StreamSettings()
+        self.heartbeat_usec = self.settings.heartbeat_usec
+        """May be changed while streams are up; both sides of each should come to the same."""
         self.server = StreamServer(identity, self, self.settings, serve_join)
         self._events = events
         self._is_allowed = is_allowed
@@ -90,7 +93,9 @@ class StreamPool:
         self._links: dict[NodeName, PeerLink] = {}
         self._unconfirmed: list[PeerLink] = []
         self._dialers: dict[NodeName, _Dialer] = {}
-        self._checking: asyncio.TimerHandle | None = None
+        self._checking: asyncio.Handle | None = None
+        self._may_check_at = math.inf
+        """From when on a message brings the next look forward: to wake for it costs more than the look."""
 
     def start(self, address: str, port: int) -> None:
         """Listen and keep time; port 0 takes a free one. Raises SynodError when it cannot listen."""
@@ -191,6 +196,9 @@ class StreamPool:
 
     def link_received(self, link: PeerLink, kind: int, data: bytes) -> None:
         """Pass on a message."""
+        if link.heard >= self._may_check_at and self._checking is not None:
+            self._checking.cancel()
+            self._checking, self._may_check_at = asyncio.get_running_loop().call_soon(self._check), math.inf
         self._events.on_message(link.peer, kind, data)
 
     def link_doubted(self, link: PeerLink) -> None:
@@ -257,10 +265,11 @@ class StreamPool:
     def _check(self) -> None:
         """Look at all streams, and again when the first of them wants it; a new one wants nothing before."""
         loop, settings = asyncio.get_running_loop(), self.settings
-        wanted = loop.time() + settings.heartbeat_usec / USEC_PER_SEC
+        now, interval = loop.time(), self.heartbeat_usec / USEC_PER_SEC
+        wanted, self._may_check_at = now + interval, now + NEARLY * interval
         try:
             for link in (*self._links.values(), *self._unconfirmed):
-                wanted = min(wanted, link.check())
+                wanted = min(wanted, link.check(self.heartbeat_usec))
         finally:
             soonest = loop.time() + settings.check_usec / USEC_PER_SEC
             self._checking = loop.call_at(max(soonest, wanted), self._check)

@@ -208,7 +208,7 @@ class Network:
             if stream is not None and is_still_so():
                 self._drop(pair, stream, silent())
 
-        self._clock.after(HEARTBEAT_TIMEOUT_USEC + self._dice.below(150 * USEC_PER_MSEC), noticed)
+        self._clock.after(HEARTBEAT_TIMEOUT_USEC + self._dice.below(200 * USEC_PER_MSEC), noticed)
 
     def _pump(self, pair: Pair, stream: _Stream, target: NodeName) -> None:
         queue = stream.queue[target]
