@@ -63,21 +63,25 @@ def test_the_leader_looks_at_all_nodes_no_more_often_when_there_are_more(nodes: 
     assert count / (len(nodes) - 1) / SECONDS == pytest.approx(4, abs=0.5), "twice for each renewal"
 
 
-@pytest.mark.parametrize("seed", range(8))
-def test_a_step_that_ends_with_the_log_leaves_nothing_undone(
-    seed: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    inner, spared = Node.step, list[events.Event]()
+@pytest.fixture
+def spared(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
+    """Let all parts look after each step that may have ended with the log: they must find nothing to do."""
+    inner, seen = Node.step, list[events.Event]()
 
     def step(node: Node, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         effects = inner(node, event, now)
         is_judging = node._parts.clients.deadline is not None  # who waits is looked at by the clock
         if events.is_for_the_log(event) and not is_judging:
-            spared.append(event)
+            seen.append(event)
             assert inner(node, events.ClientGone(client=0), now) == (), event
         return effects
 
     monkeypatch.setattr(Node, "step", step)
+    return seen
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_step_that_ends_with_the_log_leaves_nothing_undone(seed: int, spared: list[events.Event]) -> None:
     play(make_storm(seed))
     assert len(spared) > 100
 

@@ -140,14 +140,14 @@ class LogSide:
     def drive(self, consumer: Consumer) -> bool:
         """Feed what waits, and pass on what comes of it; return whether that was more than messages."""
         inbox, self._inbox = self._inbox, []
-        committed, is_news = self._ledger.commit_index, False
+        is_news = False
         for event in inbox:
             if isinstance(event, events.Propose) and self._is_leader_out_of_reach:
                 continue  # the ledger would wait for an answer to what was sent nowhere; it is repeated
             for effect in self._ledger.step(event, self._desk.now):
                 self._pass_on(effect, consumer)
                 is_news = is_news or not isinstance(effect, effects.Send)
-        return is_news or self._ledger.commit_index != committed
+        return is_news
 
     @property
     def _is_leader_out_of_reach(self) -> bool:
