@@ -27,7 +27,7 @@ from synod.model import adoption
 from synod.model.command import Desired, Ending, Release
 from synod.model.memo import Memo
 from synod.model.rows import Grant
-from synod.model.unit import DOWN_JOBS, LocalUnit, hold_of
+from synod.model.unit import DOWN_JOBS, UP_STATES, LocalUnit, hold_of
 
 PRIORITY_WARNING: Final = 4
 PRIORITY_NOTICE: Final = 5
@@ -229,6 +229,8 @@ class Keeper:
             course.was_up = course.was_up or seen.is_up
 
     def _take_down(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
+        told = self._desk.row(unit).observed.get(self._desk.me)  # by the agent before this one, perhaps
+        course.was_up = course.was_up or seen.is_up or told in UP_STATES
         self._stop(unit, course, seen)
         if seen.is_gone and course.job is None:
             self._release(unit, course, Ending.STOPPED, "stopped")
