@@ -20,6 +20,8 @@ class Exports:
         self._barriers = barriers
         self._holds: dict[UnitName, int] = {}
         """Units whose hold was started, and the job for it."""
+        self._judged: dict[UnitName, None] = {}
+        """Units that this agent has looked at by the log of today: before, it tells nobody of them."""
 
     def look(self, unit: UnitName) -> None:
         """Bring what the others know of one unit in line with what it does."""
@@ -40,7 +42,10 @@ class Exports:
             self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
         is_going = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
-        is_going = is_going or (desk.is_being_stopped(unit) and self._readiness.epoch(unit) is None)
+        is_told = self._readiness.exported(unit) and unit in self._judged
+        is_going = is_going or (desk.is_being_stopped(unit) and not is_told)
+        if desk.is_settled:
+            self._judged[unit] = None
         is_up = is_ours and is_held and seen.is_up and not is_going
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
