@@ -319,7 +319,9 @@ class Barriers:
     def _is_carried(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit can do without what goes down: by other instances, or by another provider."""
         spec = self._desk.spec(unit)
-        if self._readiness.serves(provider, spec, is_sure=True):
+        # What is only PartOf= it would be started again at once: an old word of another instance will do.
+        is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
+        if self._readiness.serves(provider, spec, is_sure=is_needed):
             return True
         if spec is None or provider not in spec.requires_any or provider in spec.needed:
             return False
