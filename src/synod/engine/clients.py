@@ -216,7 +216,9 @@ class Clients:
             return self._propose(
                 one, [name for name in spec.pulled_in if self._is_idle(name)], Desired.STARTED
             )
-        is_more_wanted = self._missing(one) or self._is_idle(request.unit)
+        known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
+        is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
+        is_more_wanted = is_for_all or self._is_idle(request.unit)
         return self._propose(one, [request.unit] if is_more_wanted else [], Desired.STARTED)
 
     def _missing(self, one: Waiting) -> list[NodeName]:
