@@ -4,7 +4,8 @@
 Storms kill at random, and hit a millisecond between two deeds once in thousands of runs.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -15,7 +16,7 @@ from synod.base.ids import Epoch, NodeName
 from synod.engine.course import inherited
 from synod.engine.effects import Effect, FeedFuse, Send
 from synod.engine.events import Event
-from synod.engine.requests import MoveTo, StopUnits
+from synod.engine.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.model.command import Ending, Release
 from synod.model.memo import Memo
 from synod.model.spec import UnitSpec
@@ -91,7 +92,9 @@ CASES = {
     "restart": Case(pair, lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)),
     # A request that dies with the agent that took it has an unknown outcome.
     "move": Case(pair, move, (("a", "c"), ("b", "c"))),
-    "crash": Case(partial(pair, "binds_to"), lambda w: w["b"].services.crash(u("db")), (("b", "c"),)),
+    "crash": Case(
+        partial(pair, "binds_to"), lambda w: w["b"].services.crash(u("db")), (("b", "c"),), (2, 2)
+    ),
     "power loss": Case(pair, lambda w: w["b"].power_cut(), (("a", "c"),)),
     "start of what runs everywhere": Case(
         partial(pair, everywhere="db", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
@@ -100,6 +103,7 @@ CASES = {
     "stop of what runs everywhere": Case(
         partial(pair, everywhere="db"),
         lambda w: w.synodctl("c", StopUnits(unit=u("db"), is_waiting=False)), (("", ""), ("ab", "c")),
+        (2, 1),
     ),
     "restart below what runs everywhere": Case(
         partial(pair, everywhere="web"), lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)
@@ -120,6 +124,10 @@ CASES = {
     "restart of what it is part of": Case(
         partial(running, on("db", "b"), on("web", "c", part_of="db"), names="db web"),
         lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),), (2, 2),
+    ),
+    "OnSuccess=": Case(
+        partial(running, on("db", "b", on_success="web"), on("web", "c"), names="db"),
+        lambda w: w.synodctl("c", StopUnits(unit=u("db"), is_waiting=False)), (("", "c"),), (1, 1), "b",
     ),
     "OnFailure=": Case(
         partial(running, on("db", "b", on_failure="web", failure_limit=0), on("web", "c"), names="db"),
@@ -188,6 +196,68 @@ def test_a_command_that_was_done_while_no_agent_looked_is_not_done_again() -> No
     world["a"].kill_agent()
     world.run(10 * SEC)
     assert world["a"].services.runs(u("tables")) == 1
+
+
+@contextmanager
+def without_agent(world: World, node: str) -> Iterator[None]:
+    world[node].stop_agent()
+    world.run(SEC)
+    yield
+    world.run(2 * SEC)
+    world[node].is_agent_wanted = True
+    world[node].start_agent_later(0)
+    world.run(5 * SEC)
+
+
+@pytest.mark.parametrize(("key", "runs"), [("binds_to", 2), ("requires", 1)])
+def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(key: str, runs: int) -> None:
+    world = pair(key)
+    with without_agent(world, "c"):
+        world["b"].services.crash(u("db"))
+    assert (where(world, "db"), where(world, "web"), world["c"].services.runs(u("web"))) == ("b", "c", runs)
+    with without_agent(world, "c"):
+        pass
+    assert world["c"].services.runs(u("web")) == runs
+
+
+@pytest.mark.parametrize("keys", [{"starts_first": True}, {"instances": 2}])
+def test_another_epoch_is_no_end_where_two_copies_may_overlap(keys: dict[str, object]) -> None:
+    world = running(on("db", "a", "b", **keys), on("web", "c", binds_to="db", after="db"), names="")
+    synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    with without_agent(world, "c"):
+        synodctl(world, "a", Drain(node=NodeName("b"), is_drained=False))
+        world.run(SEC)
+        world.synodctl("a", Drain(node=NodeName("a"), is_drained=True))
+    assert (where(world, "db"), world["c"].services.runs(u("web"))) == ("b", 1)
+
+
+def test_what_is_bound_goes_down_once_though_another_one_is_slow_to() -> None:
+    """The start of the one cancels the stop of the target that the other still holds up."""
+    bound = {"binds_to": "db", "after": "db"}
+    world = running(on("db", "b"), on("web", "c", **bound), on("slow", "c", **bound), names="web slow")
+    behave(world, "slow", stop_usec=SEC)
+    with without_agent(world, "c"):
+        world["b"].services.crash(u("db"))
+    assert [world["c"].services.runs(u(name)) for name in ("web", "slow")] == [2, 2]
+
+
+def test_what_is_part_of_two_instances_runs_on_while_one_has_no_agent_and_the_other_stops() -> None:
+    world = running(on("db", "a", "b", instances=None), on("web", "c", part_of="db"), names="web")
+    synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    with without_agent(world, "a"):
+        systemctl(world, "b", "stop", "db")
+    assert (where(world, "db"), where(world, "web"), world["c"].services.runs(u("web"))) == ("a", "c", 1)
+
+
+def test_a_start_of_what_runs_on_all_other_nodes_reaches_one_without_an_agent() -> None:
+    world = pair(everywhere="db")
+    systemctl(world, "a", "stop", "db")
+    with without_agent(world, "a"):
+        assert synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    assert where(world, "db") == "ab"
 
 
 def test_what_was_stopped_while_there_was_no_agent_is_not_started_by_the_next() -> None:

@@ -185,6 +185,22 @@ def test_a_command_that_ended_while_there_was_no_agent_is_not_run_again(cluster:
         assert cluster.ok("node2", "cat", "/run/once").split() == ["ran"]
 
 
+def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(cluster: Cluster) -> None:
+    user = f"[X-Synod]\nNodes=node2\nBindsTo=one.service\nAfter=one.service\n{SERVICE}"
+    with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
+        cluster.ok("node2", "systemctl", "start", "user.service")
+        one, first = cluster.invocation("node1", "one.service"), cluster.invocation("node2", "user.service")
+        memo = ("grep", "-q", "revision=[1-9]", "/run/synod/memo/synod-bound@one.service.target")
+        cluster.wait(lambda: cluster.run("node2", *memo).returncode == 0, "the agent knows what is bound")
+        cluster.ok("node2", "systemctl", "stop", "synod.service")
+        cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "one.service")
+        cluster.wait(lambda: cluster.invocation("node1", "one.service") not in ("", one), "it is recovered")
+        cluster.wait(lambda: cluster.active("one.service") == ["node1"], "it is up")
+        assert cluster.invocation("node2", "user.service") == first
+        cluster.ok("node2", "systemctl", "start", "synod.service")
+        cluster.wait(lambda: cluster.invocation("node2", "user.service") not in ("", first), "it is new")
+
+
 def test_the_stop_of_a_last_instance_keeps_down_what_is_part_of_it(cluster: Cluster) -> None:
     user = f"[X-Synod]\nNodes=node2\nPartOf=base.service\nAfter=base.service\n{SERVICE}"
     with cluster.units({"base.service": BASE, "user.service": user}):

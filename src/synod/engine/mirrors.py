@@ -12,7 +12,9 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import Desk
 from synod.engine.effects import RemoveUp, WriteUp
+from synod.engine.memos import Memos
 from synod.engine.readiness import Readiness
+from synod.model.memo import BLANK, Memo
 from synod.model.unit import bound_of, mirror_of
 
 LINGER_USEC: Final = Usec(10 * USEC_PER_SEC)
@@ -23,13 +25,16 @@ class Mirrors:
     """Up files and mirror targets, driven by readiness and by who needs them here."""
 
     def __init__(
-        self, desk: Desk, readiness: Readiness, barriers: Barriers, known: tuple[UnitName, ...]
+        self, desk: Desk, readiness: Readiness, barriers: Barriers, known: tuple[UnitName, ...], memos: Memos
     ) -> None:
+        self._memos = memos
         self._desk = desk
         self._readiness = readiness
         self._barriers = barriers
         self._files: dict[UnitName, None] = dict.fromkeys(known)
         self._jobs: dict[int, UnitName] = {}
+        self._unbinding: dict[int, UnitName] = {}
+        """Stop jobs of bound targets."""
         self._busy: dict[UnitName, None] = {}
         self._idle_since: dict[UnitName, Usec] = {}
         self.awaited: dict[UnitName, int] = {}
@@ -46,6 +51,7 @@ class Mirrors:
             return
         users = self._users(provider)
         is_up = self._readiness.is_up(provider) and not self._is_barred(provider)
+        is_up = not self._has_missed_an_end(provider) and is_up
         is_sure = is_up and self._readiness.is_confirmed(provider)
         is_used = bool(users or provider in self.awaited)
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
@@ -64,6 +70,22 @@ class Mirrors:
             self._run("stop", provider, bound.unit)
         elif not needs_mirror and not mirror.is_gone:
             self._linger(provider)
+
+    def _has_missed_an_end(self, provider: UnitName) -> bool:
+        """Note for which run of a provider the bound target stands; return whether another one is up.
+
+        So what is bound goes down late, when the provider came back while no agent here could hear of it.
+        """
+        bound = self._desk.seen(bound_of(provider))
+        known = self._memos.of(bound.unit).revision
+        if bound.is_gone:
+            self._memos.leave(bound.unit, BLANK)
+        elif bound.active == "active" and self._readiness.is_confirmed(provider):
+            epoch = self._readiness.run_of(provider)
+            if 0 < known < epoch:
+                return True
+            self._memos.leave(bound.unit, Memo(revision=epoch))
+        return False
 
     def _bring_up(self, provider: UnitName, users: list[UnitName]) -> None:
         desk = self._desk
@@ -152,13 +174,18 @@ class Mirrors:
         return provider in self._files
 
     def _run(self, verb: str, provider: UnitName, unit: UnitName) -> None:
-        self._jobs[self._desk.run(verb, unit)] = provider
+        job = self._desk.run(verb, unit)
+        self._jobs[job] = provider
         self._busy[provider] = None
         if verb == "stop":
             self._barriers.felled[provider] = self._desk.now
+        if verb == "stop" and unit == bound_of(provider):
+            self._unbinding[job] = unit
 
     def job_done(self, job: int) -> None:
         """Note that a job ended; one provider has one pair of jobs at a time (race 3)."""
+        if job in self._unbinding:  # also if the next start of a dependant has cancelled it
+            self._memos.leave(self._unbinding.pop(job), BLANK)
         provider = self._jobs.pop(job, None)
         if provider is not None and provider not in self._jobs.values():
             del self._busy[provider]

@@ -69,12 +69,13 @@ class Parts:
         self.readiness: Final = Readiness(desk, up_files, gates)
         self.barriers: Final = Barriers(desk, self.readiness, ledger)
         self.judge: Final = Judge(desk, self.readiness, self.barriers)
-        self.mirrors: Final = Mirrors(desk, self.readiness, self.barriers, up_files)
+        kept = Memos(desk, memos)
+        self.mirrors: Final = Mirrors(desk, self.readiness, self.barriers, up_files, kept)
         self.drift: Final = Drift(desk, self.proposals)
         self.strays: Final = Strays(desk, self.proposals)
         self.keeper: Final = Keeper(
             desk, Exports(desk, self.readiness, self.barriers), self.barriers, self.judge, self.proposals,
-            self.strays, Turns(desk, self.proposals), gates, Memos(desk, memos),
+            self.strays, Turns(desk, self.proposals), gates, kept,
         )  # fmt: skip
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(

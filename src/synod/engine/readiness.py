@@ -139,6 +139,18 @@ class Readiness:
         """
         return any(name == self._desk.me or name in self._fresh for name in self.holders(unit))
 
+    def run_of(self, unit: UnitName) -> Epoch:
+        """Return the epoch of the only copy of a unit, by a word that is not old; else EPOCH_NONE.
+
+        Of such a unit a later epoch shows that it was down in between (safety rule 5.2).
+        """
+        spec, holders = self._desk.spec(unit), self.holders(unit)
+        is_single = spec is not None and spec.instances == 1 and not spec.starts_first
+        if not is_single or len(holders) != 1 or not self.is_confirmed(unit):
+            return EPOCH_NONE
+        exports = self._mine if holders[0] == self._desk.me else self._voices[holders[0]].exports
+        return exports[unit]
+
     def lost(self, peer: NodeName) -> None:
         """Note that a peer cannot be heard any more, nor whom it heard."""
         for node in list(self._fresh):

@@ -15,7 +15,9 @@ class Memo:
     """How far a node is with one unit."""
 
     revision: int = 0
-    """Of the last word that was carried out (Instances=all); 0 when none was since the boot."""
+    """Of the last word that was carried out (Instances=all); 0 when none was since the boot. Of a bound
+    target: the epoch of the provider that it stands for.
+    """
     cause: UnitName | None = None
     """The unit with which it went down, and is to come back."""
     is_owed: bool = False
