@@ -220,6 +220,14 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(k
     assert world["c"].services.runs(u("web")) == runs
 
 
+def test_what_is_bound_goes_down_late_if_its_manager_took_no_job_in_time() -> None:
+    world = pair("binds_to")
+    world["c"].reexecute(400 * MSEC)
+    world["b"].services.crash(u("db"))
+    world.run(5 * SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
+
+
 @pytest.mark.parametrize("keys", [{"starts_first": True}, {"instances": 2}])
 def test_another_epoch_is_no_end_where_two_copies_may_overlap(keys: dict[str, object]) -> None:
     world = running(on("db", "a", "b", **keys), on("web", "c", binds_to="db", after="db"), names="")

@@ -182,10 +182,11 @@ class Mirrors:
         if verb == "stop" and unit == bound_of(provider):
             self._unbinding[job] = unit
 
-    def job_done(self, job: int) -> None:
+    def job_done(self, job: int, result: str) -> None:
         """Note that a job ended; one provider has one pair of jobs at a time (race 3)."""
-        if job in self._unbinding:  # also if the next start of a dependant has cancelled it
-            self._memos.leave(self._unbinding.pop(job), BLANK)
+        bound = self._unbinding.pop(job, None)
+        if bound is not None and result != "unknown":  # also if a dependant's next start has cancelled it
+            self._memos.leave(bound, BLANK)
         provider = self._jobs.pop(job, None)
         if provider is not None and provider not in self._jobs.values():
             del self._busy[provider]

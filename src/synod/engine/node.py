@@ -209,7 +209,7 @@ class Node:
                 self.desk.job_done(job)
                 parts.guard.job_done(job)
                 parts.keeper.job_done(job, result, text, unit.unit)
-                parts.mirrors.job_done(job)
+                parts.mirrors.job_done(job, result)
                 parts.barriers.job_done(job)
                 parts.orders.job_done(job, result, text)
             case events.SpecsLoaded(specs=specs, units=units):
