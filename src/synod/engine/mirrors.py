@@ -27,10 +27,10 @@ class Mirrors:
     def __init__(
         self, desk: Desk, readiness: Readiness, barriers: Barriers, known: tuple[UnitName, ...], memos: Memos
     ) -> None:
-        self._memos = memos
         self._desk = desk
         self._readiness = readiness
         self._barriers = barriers
+        self._memos = memos
         self._files: dict[UnitName, None] = dict.fromkeys(known)
         self._jobs: dict[int, UnitName] = {}
         self._unbinding: dict[int, UnitName] = {}
@@ -50,8 +50,8 @@ class Mirrors:
         if not self._desk.is_settled or not self._desk.are_units_read or provider in self._busy:
             return
         users = self._users(provider)
-        is_up = self._readiness.is_up(provider) and not self._is_barred(provider)
-        is_up = not self._has_missed_an_end(provider) and is_up
+        is_behind = self._has_missed_an_end(provider)
+        is_up = self._readiness.is_up(provider) and not self._is_barred(provider) and not is_behind
         is_sure = is_up and self._readiness.is_confirmed(provider)
         is_used = bool(users or provider in self.awaited)
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
