@@ -268,6 +268,16 @@ def test_a_start_of_what_runs_on_all_other_nodes_reaches_one_without_an_agent() 
     assert where(world, "db") == "ab"
 
 
+def test_on_success_follows_a_stop_though_no_agent_has_told_the_log_that_the_unit_ran() -> None:
+    world = running(on("db", "b", on_success="web"), on("web", "c"), names="")
+    world.synodctl("c", StartUnits(unit=u("db"), is_waiting=False))
+    world.run_until(lambda: where(world, "db") == "b", "db runs")
+    world["b"].kill_agent()
+    world.synodctl("c", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(5 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "c")
+
+
 def test_what_was_stopped_while_there_was_no_agent_is_not_started_by_the_next() -> None:
     world = pair()
     world["c"].stop_agent()
