@@ -220,6 +220,17 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(k
     assert world["c"].services.runs(u("web")) == runs
 
 
+def test_what_is_bound_goes_down_late_if_its_node_was_cut_off() -> None:
+    world = pair("binds_to", everywhere="web")
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(SEC)
+    world["b"].services.crash(u("db"))
+    world.run(SEC)
+    world.network.heal_all()
+    world.run(5 * SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
+
+
 def test_what_is_bound_goes_down_late_if_its_manager_took_no_job_in_time() -> None:
     world = pair("binds_to")
     world["c"].reexecute(400 * MSEC)
