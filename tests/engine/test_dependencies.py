@@ -580,11 +580,12 @@ def test_who_can_go_on_without_a_failed_provider_does_so_for_good() -> None:
     assert (*places(world), where(world, "app")) == ("a", "", "c")
 
 
-def test_what_goes_down_with_a_unit_and_is_needed_by_its_provider_is_not_waited_for() -> None:
+@pytest.mark.parametrize("seed", range(40))
+def test_what_goes_down_with_a_unit_and_is_needed_by_its_provider_is_not_waited_for(seed: int) -> None:
     """The restart of web takes db along, db takes app, and app web: web goes first."""
     world = cluster(
         on("db", "a"), on("app", "b", requires="db"), on("web", "b", binds_to="app", after="app",
-                                                         propagates_stop_to="db"),
+                                                         propagates_stop_to="db"), seed=seed,
     )  # fmt: skip
     assert systemctl(world, "b", "start", "web").status == 0
     order = Order(world)

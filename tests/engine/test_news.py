@@ -179,9 +179,10 @@ def test_late_news_of_an_earlier_start_does_not_call_off_the_next_one() -> None:
     becomes(world, lambda: where(world, "web") == "b", "the later word counts")
 
 
-def test_what_is_found_up_and_has_to_leave_is_not_told_to_be_up() -> None:
+@pytest.mark.parametrize("seed", range(10))
+def test_what_is_found_up_and_has_to_leave_is_not_told_to_be_up(seed: int) -> None:
     """The agent learns at one time that the unit is up and that its grant was taken back."""
-    world = cluster(on("db", "a", "b", prefer="a:9"), on("web", "c", requires="db", after="db"))
+    world = cluster(on("db", "a", "b", prefer="a:9"), on("web", "c", requires="db", after="db"), seed=seed)
     world.run(3 * SEC)
     world["a"].news_usec = 400 * MSEC
     world.systemctl("b", "start", u("web"))

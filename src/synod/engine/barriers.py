@@ -372,7 +372,8 @@ class Barriers:
     def _restart_earlier(self, unit: UnitName) -> None:
         """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
         for name in earlier(self._desk, unit):
-            if self._desk.seen(name).is_up:
+            # In the place of a stop job a restart would not wait for the hold, and its barrier.
+            if self._desk.seen(name).is_up and not self._desk.is_being_stopped(name):
                 self._restarts[self._desk.run("restart", name)] = (name, unit)
                 # Told before the answer to the barrier: the provider waits for it from now on.
                 if self._readiness.exported(name):

@@ -8,6 +8,7 @@ from synod.base.ids import UnitName
 from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.readiness import Readiness
+from synod.model.command import Desired
 from synod.model.unit import DOWN_JOBS, DOWN_STATES, hold_of
 
 
@@ -43,7 +44,7 @@ class Exports:
         is_going = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
         is_told = self._readiness.exported(unit) and unit in self._judged
-        is_going = is_going or (desk.is_being_stopped(unit) and not is_told)
+        is_going = is_going or (self._is_about_to_stop(unit) and not is_told)
         if desk.is_settled:
             self._judged[unit] = None
         is_up = is_ours and is_held and seen.is_up and not is_going
@@ -53,6 +54,12 @@ class Exports:
             self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
         if seen.is_gone:
             self._barriers.lower(unit)
+
+    def _is_about_to_stop(self, unit: UnitName) -> bool:
+        """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""
+        desk, grant = self._desk, self._desk.grant(unit)
+        is_unwanted = grant is not None and (grant.is_revoked or desk.row(unit).desired is Desired.STOPPED)
+        return desk.is_being_stopped(unit) or (is_unwanted and desk.is_being_started(unit))
 
     def job_lost(self, job: int) -> None:
         """Note that PID 1 may never have taken a job."""
