@@ -18,6 +18,7 @@ from synod.agent.keybearer import KeyBearer
 from synod.agent.logs import Log
 from synod.agent.membership import Member, Membership, MembershipFiles
 from synod.agent.migration import Migration
+from synod.agent.nap import Nap
 from synod.agent.ownlink import OwnLink
 from synod.agent.performer import Clients, Performer
 from synod.agent.streams import Streams
@@ -69,11 +70,11 @@ class RunningMember:
         """Put it together; what ``log`` says comes by way of feed()."""
         self.membership = membership
         self._files, self._gate_files = files, gate_files
-        self._clients = clients
+        self._clients, self._surroundings = clients, surroundings
         self._count, self._rows_seen = 0, 0
-        self._surroundings = surroundings
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._registered = asyncio.Event()
+        self._files_nap, self._members_nap = Nap(GUARD_SEC), Nap(REFRESH_SEC)
         identity = load_identity(files.keys)
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
@@ -152,6 +153,8 @@ class RunningMember:
     def feed(self, event: Event) -> None:
         """Let the node digest an event."""
         self._host.feed(event)
+        self._files_nap.stir()
+        self._members_nap.stir()
         if self.node.desk.is_registered:
             self._registered.set()
         rows = self.node.state.rows
@@ -245,7 +248,7 @@ class RunningMember:
         """Undo what somebody else writes into the agent's own directory; what was started by it is rogue."""
         trouble = ""
         while True:
-            await asyncio.sleep(GUARD_SEC)
+            await self._files_nap.take()
             try:
                 for text in self._gate_files.mend():
                     self.feed(Forged(text=text))
@@ -261,7 +264,7 @@ class RunningMember:
         """
         saved, seen = self.membership, (0, 0)
         while True:
-            await asyncio.sleep(REFRESH_SEC)
+            await self._members_nap.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
                 seen = news  # else nothing has changed, and to find that out takes a look at every unit
                 self._surroundings.accompany(self.node.charges)

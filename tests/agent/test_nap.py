@@ -1,0 +1,31 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A chore is done when the agent is awake anyway, and in its time if it is not."""
+
+import asyncio
+
+import pytest
+
+from synod.agent import nap
+from synod.agent.nap import Nap
+
+
+async def test_a_nap_ends_by_itself_again_and_again() -> None:
+    one = Nap(0.01)
+    async with asyncio.timeout(10):
+        for _ in range(3):
+            await one.take()
+
+
+@pytest.mark.parametrize("is_nearly_over", [True, False])
+async def test_a_stir_ends_only_a_nap_that_is_nearly_over(
+    monkeypatch: pytest.MonkeyPatch, *, is_nearly_over: bool
+) -> None:
+    if is_nearly_over:
+        monkeypatch.setattr(nap, "EARLY", 0)
+    one = Nap(3600)
+    one.stir()  # before the nap
+    taken = asyncio.ensure_future(one.take())
+    assert not (await asyncio.wait([taken], timeout=0.01))[0]
+    one.stir()
+    assert bool((await asyncio.wait([taken], timeout=0.01))[0]) is is_nearly_over
+    taken.cancel()
