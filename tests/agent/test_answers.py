@@ -29,6 +29,7 @@ class Agent:
         self.gates = [WEB]
         self.questions = 0
         self.clients: list[int] = []
+        self.looks: list[UnitName] = []
 
     async def begun(self) -> None:
         pass
@@ -43,6 +44,10 @@ class Agent:
 
     async def read_surely(self, unit: UnitName) -> LocalUnit:
         await turns(5)
+        return LocalUnit(unit=unit, job="start")
+
+    async def read(self, unit: UnitName) -> LocalUnit:
+        self.looks.append(unit)
         return LocalUnit(unit=unit, job="start")
 
     def feed(self, event: Asked) -> None:
@@ -79,6 +84,13 @@ async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> Non
     assert agent.clients == list(range(len(questions)))
     assert max(late - soon for soon, late in pairwise(counts)) == 1
     assert agent.questions < 10
+
+
+async def test_the_node_knows_of_the_job_of_a_mirror_whose_await_asks() -> None:
+    agent = Agent()
+    agent.gates = []
+    await Answers(agent).ask_waiter(client(1), "want", "db.service")
+    assert (agent.looks, agent.clients) == (["synod-mirror@db.service.target"], [1])
 
 
 async def test_a_gate_is_waited_for_until_it_ends_though_that_of_an_earlier_start_was_heard() -> None:

@@ -89,6 +89,7 @@ async def test_a_unit_that_waits_for_its_turn_is_loaded_until_its_start(
     loader = Loader()
     runner = JobRunner(loader, lambda _: None)  # type: ignore[arg-type]
     runner.prepare(UnitName("web.service"))
+    runner.prepare(UnitName("web.service"))  # a peer has announced it, and then it is granted
     await asyncio.sleep(0)
     assert loader.said == ["load web.service"]
     monkeypatch.setattr(jobs, "PREPARED_MAX", 1)

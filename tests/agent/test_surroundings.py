@@ -8,7 +8,7 @@ import pytest
 
 from synod.agent import surroundings
 from synod.base.ids import UnitName
-from synod.engine.events import Event, SpecsLoaded
+from synod.engine.events import Event, GateQueued, SpecsLoaded
 from synod.model.unit import LocalUnit
 
 DB = UnitName("db.service")
@@ -65,3 +65,13 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
     assert generated.readings == 1
     (loaded,) = events
     assert isinstance(loaded, SpecsLoaded)
+
+
+async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
+    events = list[Event]()
+    home = surroundings.Surroundings(
+        Bus(), Generated(), None, None, events.append, {}  # type: ignore[arg-type]
+    )
+    for unit in (DB, "synod-gate@db.service.service", "synod-hold@db.service.service"):
+        home.on_job_new(UnitName(unit))
+    assert events == [GateQueued(unit=DB)]

@@ -5,8 +5,9 @@ import cProfile
 from collections import Counter
 
 import pytest
-from scenario import DB, MSEC, SEC, cluster, node_of, on, systemctl
+from scenario import DB, MSEC, SEC, cluster, node_of, on, synodctl, systemctl
 
+from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine import events
 from synod.engine.desk import Desk
@@ -14,6 +15,7 @@ from synod.engine.effects import Effect, Send
 from synod.engine.lease import RENEW_USEC, Lease, LeaseTiming
 from synod.engine.messages import LeaseRequest
 from synod.engine.node import Node
+from synod.engine.requests import Drain
 from synod.engine.vigil import Vigil
 from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState
@@ -87,8 +89,9 @@ def test_a_step_that_ends_with_the_log_leaves_nothing_undone(seed: int, spared: 
 
 
 def test_the_news_of_a_commit_goes_with_the_plan_that_follows_from_it() -> None:
-    world = cluster(on("db", "b"))
+    world = cluster(on("db", "b", "c", prefer="b:9"))
     world.run(3 * SEC)
+    assert systemctl(world, "b", "start", "db").status == 0
     inner, sent = world.step, list[list[int]]()
 
     def step(machine: Machine, event: events.Event) -> tuple[Effect, ...]:
@@ -98,9 +101,10 @@ def test_the_news_of_a_commit_goes_with_the_plan_that_follows_from_it() -> None:
         return effects
 
     world.step = step  # type: ignore[method-assign]
-    assert systemctl(world, "b", "start", "db").status == 0
+    assert synodctl(world, "b", Drain(node=NodeName("b"), is_drained=True)).status == 0
+    world.run(SEC)
     assert [0, 1] not in sent
-    assert sent.count([1]) >= 2, "the wish and the plan"
+    assert sent.count([1]) >= 2, "the drain and the plan"
 
 
 def test_no_lease_gets_older_by_waiting_for_the_others() -> None:

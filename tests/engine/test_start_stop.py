@@ -17,12 +17,14 @@ from scenario import (
     row,
     said,
     spec,
+    synodctl,
     systemctl,
     u,
     where,
 )
 
 from synod.base.messages import MessageId
+from synod.engine.requests import StartUnits
 from synod.model.command import Desired
 from synod.sim.world import World
 
@@ -408,7 +410,7 @@ def test_a_unit_that_waits_for_its_provider_is_loaded_meanwhile_once() -> None:
     behave(world, "db", start_usec=SEC)
     said: list[str] = []
     world.say = lambda line: said.append(line) if "-> Prepare" in line else None
-    assert systemctl(world, "c", "start", "web").status == 0
+    assert synodctl(world, "c", StartUnits(unit=u("web"), is_waiting=True)).status == 0
     assert [line.split(" ", 5)[-1] for line in map(str.strip, said)] == ["Prepare(unit='web.service')"]
 
 

@@ -81,8 +81,9 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
-        Wish(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),
-        "9809aa64622e73657276696365a773746172746564a16107c3c2c2",
+        Wish(unit=DB, desired=Desired.STARTED, node=A, grants=(GrantOrder(unit=DB, instance=0, node=B),),
+             applied=7),
+        "9a09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007",
     ),
     (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
     (
@@ -116,6 +117,10 @@ GOLDEN: list[tuple[Command, str]] = [
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [
+    (
+        Wish(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),
+        "9809aa64622e73657276696365a773746172746564a16107c3c2c2",
+    ),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None),
                                                 is_running=True),

@@ -325,6 +325,7 @@ class Recorder:
 
     def __init__(self) -> None:
         self.events: list[tuple[Any, ...]] = []
+        self.new_jobs: list[str] = []
         self._news = asyncio.Event()
 
     def _add(self, *event: Any) -> None:
@@ -339,6 +340,9 @@ class Recorder:
 
     def on_unit_changed(self, unit: str, state: Any) -> None:
         self._add("unit", unit, state.active_state, state.sub_state)
+
+    def on_job_new(self, unit: str) -> None:
+        self.new_jobs.append(unit)
 
     def on_job_removed(self, job: Any) -> None:
         self._add("job", job.unit, job.result)

@@ -343,6 +343,7 @@ async def test_the_job_of_a_unit_that_was_loaded_for_it_is_reported(manager, sys
     unit.job, unit.job_type = 7, "start"
     systemd.signal(PATH, MANAGER, "JobNew", "uos", [7, systemd.job_path(7), "db.service"])
     await eventually(lambda: manager.last_state("db.service").job_type == "start")
+    assert recorder.new_jobs == ["db.service"]
 
 
 async def test_units_that_change_together_are_read_together(manager, systemd, recorder):

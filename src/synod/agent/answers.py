@@ -23,7 +23,7 @@ from synod.model.command import TicketVerb
 from synod.model.image import encode_state
 from synod.model.properties import check_property
 from synod.model.state import ClusterState
-from synod.model.unit import hold_of
+from synod.model.unit import hold_of, mirror_of
 
 Params = Mapping[str, Json]
 WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
@@ -142,6 +142,7 @@ class Answers:
                 return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
             case "want":
                 await self._agent.know(unit)
+                await self._agent.jobs.read(mirror_of(unit))  # it has a job: the node need not start it too
                 await self._precedence.give_way()
                 return requests.Want(unit=unit)
             case "release":

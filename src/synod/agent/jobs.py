@@ -81,7 +81,7 @@ class JobRunner:
 
         No longer: what PID 1 forgets with a unit that stops is how often it was started lately.
         """
-        if len(self._prepared) < PREPARED_MAX:
+        if unit not in self._prepared and len(self._prepared) < PREPARED_MAX:
             self._prepared[unit] = asyncio.Event()
             self._spawn(self._prepare(unit, self._prepared[unit]))
 
@@ -105,9 +105,9 @@ class JobRunner:
 
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
-        if effect.unit in self._prepared:
-            self._prepared.pop(effect.unit).set()
         unit = await self.read(effect.unit)
+        if effect.unit in self._prepared:  # not before: dependants wait for that read
+            self._prepared.pop(effect.unit).set()
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
 
     async def _outcome(self, effect: RunJob) -> tuple[str, str]:

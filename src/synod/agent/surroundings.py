@@ -21,10 +21,10 @@ from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.config.load import host_below, parse_unit
 from synod.config.specifiers import Host, split_name
-from synod.engine.events import BootOver, Event, JobDropped, ShutdownBegun, SpecsLoaded
+from synod.engine.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
-from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of
+from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of, subject_of
 from synod.systemd.activation import Activation
 from synod.systemd.bus import Bus
 from synod.systemd.gatefiles import GateFiles
@@ -124,6 +124,11 @@ class Surroundings:
         """Pass a change on."""
         if unit in self._watched:
             self.jobs.seen(state)
+
+    def on_job_new(self, unit: UnitName) -> None:
+        """Tell of a gate that is likely to ask."""
+        if unit.startswith("synod-gate@"):
+            self._feed(GateQueued(unit=subject_of(unit)))
 
     def on_job_removed(self, job: JobResult) -> None:
         """Leave jobs to those who wait for them, but for those that came to nothing."""

@@ -15,6 +15,7 @@ from synod.engine.boot import BootWishes
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
+from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
@@ -67,6 +68,7 @@ class Clients:
         keeper: Keeper,
         mirrors: Mirrors,
         proposals: Proposals,
+        herald: Herald,
     ) -> None:
         self._desk = desk
         self._readiness = readiness
@@ -74,6 +76,7 @@ class Clients:
         self._keeper = keeper
         self._mirrors = mirrors
         self._proposals = proposals
+        self._herald = herald
         self._waiting: dict[int, Waiting] = {}
         self._met: dict[UnitName, Usec] = {}
         """When units came into the log that were not in it when this node began to follow it."""
@@ -272,7 +275,10 @@ class Clients:
                 ):
                     self._end(one, ExitStatus.SUCCESS, "")
 
-            wish = Wish(unit=unit, desired=desired, node=self._desk.me)
+            if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
+                wish = self._herald.wish(unit)
+            else:
+                wish = Wish(unit=unit, desired=desired, node=self._desk.me)
             self._proposals.put(wish, settled, patience=Usec(one.deadline - self._desk.now))
 
     # The verdict

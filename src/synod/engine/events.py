@@ -138,6 +138,13 @@ class JobDone:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class GateQueued:
+    """PID 1 has a new job for the gate of a unit, most likely for its start; the signal does not say."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class JobDropped:
     """A unit's job was cancelled, or took longer than its JobTimeoutSec=, whoever had asked for it.
 
@@ -229,6 +236,7 @@ Event = (
     | ShutdownBegun
     | Asked
     | ClientGone
+    | GateQueued
     | JobDropped
 )
 

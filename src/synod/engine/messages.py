@@ -81,6 +81,13 @@ class OrderDone:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Expect:
+    """The receiver is likely to be granted a unit in a moment; a hint, which may be lost or wrong."""
+
+    unit: UnitName
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseRequest:
     """Ask the leader to confirm that it leads; the lease counts from the moment this was sent."""
 
@@ -126,23 +133,11 @@ class FenceDone:
     text: str
 
 
-Direct = (
-    Announce
-    | Ready
-    | Barrier
-    | BarrierDone
-    | Order
-    | OrderDone
-    | LeaseRequest
-    | LeaseReply
-    | Hearing
-    | FenceOrder
-    | FenceDone
-)
-
-
 Passable = Announce | Ready | Barrier | BarrierDone | Order | OrderDone
 """What may go by way of another node."""
+Safety = LeaseRequest | LeaseReply | Hearing | FenceOrder | FenceDone
+"""What a takeover hangs on."""
+Direct = Passable | Safety | Expect
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,7 @@ from synod.engine.fencing import Fencing
 from synod.engine.front import Front
 from synod.engine.guard import Guard
 from synod.engine.hearsay import Hearsay
+from synod.engine.herald import Herald
 from synod.engine.holds import Holds
 from synod.engine.keeper import Keeper
 from synod.engine.lease import Lease, LeaseTiming
@@ -65,6 +66,7 @@ class Parts:
     ) -> None:
         self.proposals: Final = Proposals(desk.me, f"{desk.boot}/{desk.agent}", log.propose)
         self.hearsay: Final = Hearsay(desk)
+        self.herald: Final = Herald(desk)
         self.links: Final = Links(desk, self.hearsay)
         self.readiness: Final = Readiness(desk, up_files, gates)
         self.barriers: Final = Barriers(desk, self.readiness, ledger)
@@ -79,7 +81,7 @@ class Parts:
         )  # fmt: skip
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(
-            desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals
+            desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald
         )
         self.holds: Final = Holds(desk, self.barriers, self.judge, self.keeper, self.proposals)
         self.orders: Final = Orders(desk, self.readiness)

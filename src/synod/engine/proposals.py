@@ -53,6 +53,11 @@ class Proposals:
             return None
         return min(min(one.retry_at, one.deadline) for one in self._waiting.values())
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing of this node is on its way into the log."""
+        return not self._waiting
+
     def put(self, command: Command, settled: Settled, *, patience: Usec = PATIENCE_USEC) -> int:
         """Propose a command; return its number."""
         self._sequence += 1

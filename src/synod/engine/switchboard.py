@@ -12,6 +12,7 @@ from synod.engine.messages import (
     Barrier,
     BarrierDone,
     Direct,
+    Expect,
     FenceDone,
     FenceOrder,
     Hearing,
@@ -19,8 +20,10 @@ from synod.engine.messages import (
     LeaseRequest,
     Order,
     OrderDone,
+    Passable,
     Ready,
     Relay,
+    Safety,
 )
 from synod.engine.parts import Parts
 from synod.ledger import events
@@ -94,10 +97,12 @@ class Switchboard:
                     self._desk.put(Send(peer=target, message=message))
             case _ if isinstance(message, Message):
                 self._log.post(events.Receive(peer=peer, message=message))
+            case Expect():
+                self._parts.herald.hear(message)
             case _:
                 self._hear_direct(peer, message, by=peer)
 
-    def _hear_direct(self, peer: NodeName, message: Direct, *, by: NodeName) -> None:
+    def _hear_direct(self, peer: NodeName, message: Passable | Safety, *, by: NodeName) -> None:
         parts = self._parts
         match message:
             case Announce():
@@ -123,9 +128,7 @@ class Switchboard:
             case _:
                 self._hear_of_safety(peer, message)
 
-    def _hear_of_safety(
-        self, peer: NodeName, message: LeaseRequest | LeaseReply | Hearing | FenceOrder | FenceDone
-    ) -> None:
+    def _hear_of_safety(self, peer: NodeName, message: Safety) -> None:
         parts = self._parts
         match message:
             case LeaseRequest():

@@ -141,6 +141,19 @@ class AdoptSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class GrantOrder:
+    """One instance of a unit may run on one node; the epoch is the index of the entry that says so."""
+
+    unit: UnitName
+    instance: int
+    node: NodeName
+    in_place: bool = False
+    """It runs there already, since before it was annotated; void when it does not any more."""
+    relieves: int | None = None
+    """The instance that leaves its node as soon as this one is up (MoveMode=start-first)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Wish:
     """What an administrator wants of a unit.
 
@@ -159,6 +172,9 @@ class Wish:
     """Nobody has said it: the leader sees that nothing needs a unit with StopWhenUnneeded=."""
     is_called_off: bool = False
     """A start was called off before the unit had begun: nothing goes down with it."""
+    grants: tuple[GrantOrder, ...] = ()
+    """The plan that follows from a start, made in advance; void unless ``applied`` is the entry before."""
+    applied: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,19 +183,6 @@ class MoveUnit:
 
     unit: UnitName
     node: NodeName
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class GrantOrder:
-    """One instance of a unit may run on one node; the epoch is the index of the entry that says so."""
-
-    unit: UnitName
-    instance: int
-    node: NodeName
-    in_place: bool = False
-    """It runs there already, since before it was annotated; void when it does not any more."""
-    relieves: int | None = None
-    """The instance that leaves its node as soon as this one is up (MoveMode=start-first)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

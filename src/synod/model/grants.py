@@ -4,12 +4,12 @@
 Decides nothing of its own accord, see the laws of ``state``.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.command import Ending, Observation, Observe, Plan
+from synod.model.command import Ending, GrantOrder, Observation, Observe, Plan
 from synod.model.rows import Row
 from synod.model.specs import SpecBook
 from synod.model.unit import DOWN_STATES, UP_STATES
@@ -25,7 +25,13 @@ def carry_out(rows: Mapping[UnitName, Row], plan: Plan, index: int) -> tuple[Uni
         if grant is not None and grant.epoch == revoke.epoch:
             row.grants[revoke.instance] = replace(grant, is_revoked=True)
             units[revoke.unit] = None
-    for order in plan.grants:
+    return tuple(units | dict.fromkeys(give(rows, plan.grants, index)))
+
+
+def give(rows: Mapping[UnitName, Row], orders: Iterable[GrantOrder], index: int) -> tuple[UnitName, ...]:
+    """Give new grants; return the units concerned."""
+    units: dict[UnitName, None] = {}
+    for order in orders:
         row = rows[order.unit]
         is_void = order.in_place and order.node not in row.found  # it has stopped meanwhile
         if order.instance not in row.grants and not is_void:

@@ -97,6 +97,14 @@ class Row:
     awaited: NodeName | None = None
     """The node that was shut down under it, and for which it stays down (OnNodeShutdown=wait)."""
 
+    def copy(self) -> "Row":
+        """Return a row that shares nothing with this one that can be changed."""
+        return replace(
+            self, reports=dict(self.reports), grants=dict(self.grants), setbacks=dict(self.setbacks),
+            homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
+            held=dict(self.held), lacks=dict(self.lacks),
+        )  # fmt: skip
+
     @property
     def is_wanted(self) -> bool:
         """Whether it should run and nothing speaks against trying."""

@@ -4,8 +4,8 @@
 Law 1: apply() depends on the state, the command and its index, and on nothing else; replay reproduces it.
 Law 2: a grant is made by a plan and ended by the holder's proof, by proof that its incarnation is gone, by a
        new incarnation, or by its removal; nothing else touches it (safety rules 2.1 to 2.3).
-Law 3: replicas decide nothing: placement comes as a Plan from the leader, bound to the revision it was
-       computed from.
+Law 3: replicas decide nothing: placement comes as a Plan from the leader, or with the Wish for a start,
+       bound to the state that it was computed from.
 
 The state is one mutable object with one owner, engine.Node: a copy per entry would cost in proportion to the
 cluster.
@@ -49,7 +49,7 @@ from synod.model.command import (
     Turn,
     Wish,
 )
-from synod.model.grants import carry_out, observe, void
+from synod.model.grants import carry_out, give, observe, void
 from synod.model.recovery import (
     ask_again,
     forget,
@@ -67,6 +67,7 @@ from synod.model.wishes import Wishes, is_needed
 
 ALARMS_MAX = 100
 """Alarms kept for status; older ones are in the journal."""
+_MOVING = "the cluster's log is moving; try again in a moment"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,10 +107,8 @@ class ClusterState:
 
     def apply(self, command: Command, index: int) -> Change:
         """Apply the entry at ``index``; a refusal changes nothing but the index."""
+        change = Change(refusal=_MOVING) if self.successor else self._dispatch(command, index)
         self.applied = index
-        if self.successor:
-            return Change(refusal="the cluster's log is moving; try again in a moment")
-        change = self._dispatch(command, index)
         if not change.refusal and not isinstance(command, Observe | Alarm | AddToken):
             self.revision = index
         return change
@@ -357,7 +356,8 @@ class ClusterState:
         elif refusal := wishes.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
         wishes.settle()
-        return Change(units=tuple(wishes.touched))
+        granted = give(self.rows, command.grants if command.applied == self.applied else (), index)
+        return Change(units=tuple(dict.fromkeys((*wishes.touched, *granted))))
 
     def _wishes(self, index: int) -> Wishes:
         return Wishes(self.rows, self.edges, index)

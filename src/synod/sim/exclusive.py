@@ -9,7 +9,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.engine.effects import Effect
 from synod.engine.guard import FUSE
 from synod.ledger.entries import ReqId
-from synod.model.command import Command, Fenced, Plan, Proof, SetNode
+from synod.model.command import Command, Fenced, Plan, Proof, SetNode, Wish
 from synod.model.payload import decode_command
 from synod.model.rows import Row
 from synod.model.state import ClusterState
@@ -44,7 +44,7 @@ class GrantChecker(Checker):
             change = self.state.apply(command, entry.index)
             if not change.refusal:
                 self._follow(command)
-                granted = [order.unit for order in command.grants] if isinstance(command, Plan) else []
+                granted = [one.unit for one in command.grants] if isinstance(command, Plan | Wish) else []
                 rows = [self.state.rows[unit] for unit in change.units if unit in self.state.rows]
                 said = tuple(row.unit for row in rows if row.revision == entry.index)
                 self.words.applied(command, entry.index, said)

@@ -175,6 +175,8 @@ class World:
             machine.services.run(verb, UnitName(unit), done)
             if verb == "cancel" and machine.agent is not None:
                 machine.agent.step(events.JobDropped(unit=UnitName(unit), is_late=False))
+            elif verb == "start" and machine.agent is not None:
+                machine.agent.step(events.GateQueued(unit=UnitName(unit)))
         else:
             self._answer(call, 255, "no power")
         return call

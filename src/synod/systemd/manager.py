@@ -397,6 +397,7 @@ class Manager:
             self._recheck.set()
         elif member == "JobNew":
             self._watches.job_new(UnitName(body[2]))
+            self._observer.on_job_new(UnitName(body[2]))
 
     async def _keep_checked(self) -> None:
         while True:

@@ -20,6 +20,9 @@ class Observer(Protocol):
     def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
         """Take the state of a watched unit, the first one and every different one."""
 
+    def on_job_new(self, unit: UnitName) -> None:
+        """Note that any unit of this host has got a job, of whatever type."""
+
     def on_job_removed(self, job: JobResult) -> None:
         """Take the end of any job on this host."""
 

@@ -21,7 +21,7 @@ from synod.systemd.unitstate import UnitState, unit_path
 
 READERS: Final = 8
 """Reads under way at a time. PID 1 serves one after the other; more would only delay jobs."""
-START_SEC: Final = 0.02
+START_SEC: Final = 0.1
 """How long news of a start under way may wait. Most are over sooner, and PID 1 answers before it goes on."""
 
 _logger = logging.getLogger(__name__)

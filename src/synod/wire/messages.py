@@ -13,6 +13,7 @@ from synod.engine.messages import (
     Barrier,
     BarrierDone,
     Direct,
+    Expect,
     FenceDone,
     FenceOrder,
     Hearing,
@@ -74,6 +75,7 @@ _CODEC: Final = Codec(
         41: Hearing,
         42: FenceOrder,
         43: FenceDone,
+        44: Expect,
     },
     max_bytes=MESSAGE_BYTES_MAX,
 )
