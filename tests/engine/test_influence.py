@@ -9,9 +9,9 @@ from synod.engine.requests import Drain, SayAttribute
 from synod.sim.world import World
 
 
-def pair(**keys: object) -> World:
+def pair(*, seed: int = 0, **keys: object) -> World:
     """A database that likes b and then a, and a monitor beside it that may run on b and c."""
-    world = cluster(spec("db", prefer="b:9 a:5"), on("monitor", "b", "c", **keys))
+    world = cluster(spec("db", prefer="b:9 a:5"), on("monitor", "b", "c", **keys), seed=seed)
     world.run(3 * SEC)
     for name in ("db", "monitor"):
         assert systemctl(world, "b", "start", name).status == 0
@@ -25,8 +25,9 @@ def pair(**keys: object) -> World:
     ({"prefer_with": "db.service:99"}, "c"),
     ({"prefer_with": "db.service:99", "has_influence": False}, "a"),
 ])  # fmt: skip
-def test_where_a_unit_goes_that_has_to_leave_its_node(keys: dict[str, object], home: str) -> None:
-    world = pair(**keys)
+@pytest.mark.parametrize("seed", range(8))
+def test_where_a_unit_goes_that_has_to_leave_its_node(keys: dict[str, object], home: str, seed: int) -> None:
+    world = pair(seed=seed, **keys)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     becomes(world, lambda: where(world, "db") == home, f"db runs on {home}")
 

@@ -42,7 +42,7 @@ class Likings:
                     continue
                 if node in placed.get(name, ()):
                     yield Reason(sign * one.score, f"{name} is placed there and has {key}={one}")
-                elif other.is_due and not placed.get(name):
+                elif other.is_due and _is_to_be_placed(other, placed):
                     yield from self._look_ahead(other, node, key, one)
 
     def _look_ahead(self, other: Row, node: NodeName, key: str, wish: Company) -> Iterator[Reason]:
@@ -66,6 +66,12 @@ class Likings:
         bans = (one for one in lasting(row.spec, self._state.nodes[node]) if one.points == -INFINITY)
         home = row.pin or awaited(self._state, row)
         return is_same and home in (None, node) and next(bans, None) is None
+
+
+def _is_to_be_placed(row: Row, placed: Placed) -> bool:
+    """Whether a unit has no place but one that it leaves: of two that move, either may be down first."""
+    leaving = [grant.node for grant in row.grants.values() if grant.is_revoked]
+    return all(node in leaving for node in placed.get(row.unit, ()))
 
 
 def _wishes(spec: UnitSpec | None) -> Iterator[tuple[str, int, Company]]:
