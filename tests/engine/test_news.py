@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What PID 1 tells is late on a busy machine: old news is not taken for new, nor one stop for another."""
 
+from types import SimpleNamespace
+
 import pytest
 from scenario import (
     DB,
     MSEC,
     SEC,
+    WEB,
     becomes,
     behave,
     cluster,
@@ -22,8 +25,11 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.requests import Drain, Place
+from synod.engine.desk import Desk
+from synod.engine.leftovers import Leftovers
+from synod.engine.requests import Drain, Place, StopUnits
 from synod.model.command import Desired
+from synod.model.unit import LocalUnit, mirror_of
 from synod.sim.definitions import GRANT
 from synod.sim.world import World
 
@@ -36,7 +42,7 @@ def holder(world: World, name: str) -> str:
     return next(iter(row(world, name).grants.values())).node
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(40))
 def test_a_provider_that_has_just_come_up_is_not_up_again_while_it_stops(seed: int) -> None:
     world = cluster(on("db", "a", failure_limit=0), on("web", "b", requires="db", after="db"), seed=seed)
     world.run(3 * SEC)
@@ -210,3 +216,54 @@ def test_what_a_node_sees_reaches_the_log_in_order(away: int, restart: int | Non
     world.network.heal_all()
     world.run(4 * SEC)
     assert row(world, "db").observed[node.name] == state(world, node.name, "db") == then
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_what_is_found_up_and_has_been_stopped_is_not_told_to_be_up(seed: int) -> None:
+    world = cluster(on("db", "a"), on("web", "c", requires="db", after="db"), seed=seed)
+    world.run(3 * SEC)
+    world["a"].news_usec = 400 * MSEC
+    lines: list[str] = []
+    world.say = lines.append
+    world.systemctl("b", "start", u("web"))
+    world.run_until(lambda: where(world, "db") == "a", "db is up")
+    assert synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=True)).status == 0
+    assert not [line for line in lines if "WriteUp(unit='db" in line]
+
+
+def stopped_provider(start_usec: int) -> World:
+    """Somebody has stopped db; then web moves, which wants it, and may be up before the await has asked."""
+    world = cluster(on("db", "a"), on("web", "b", "c", wants="db", prefer="b:9"),
+                    on("user", "c", instances=None, requires="db", after="db"))  # fmt: skip
+    world.run(3 * SEC)
+    behave(world, "web", start_usec=start_usec)
+    assert systemctl(world, "b", "start", "web").status == 0
+    becomes(world, lambda: where(world, "db") == "a", "db is up")
+    assert systemctl(world, "a", "stop", "db").status == 0
+    synodctl(world, "b", Drain(node=NodeName("b"), is_drained=True))
+    becomes(world, lambda: where(world, "web") == "c", "web has moved")
+    return world
+
+
+def test_an_await_that_asks_after_a_move_is_over_does_not_start_what_was_stopped() -> None:
+    world = stopped_provider(0)
+    assert (row(world, "db").desired, where(world, "db")) == (Desired.STOPPED, "")
+
+
+@pytest.mark.parametrize("start_usec", [0, 50 * MSEC])
+def test_the_next_await_after_a_move_is_a_wish_again(start_usec: int) -> None:
+    world = stopped_provider(start_usec)
+    assert systemctl(world, "c", "start", "user").status == 0
+    assert (where(world, "db"), where(world, "user")) == ("a", "c")
+
+
+def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> None:
+    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    desk.specs = {WEB.unit: WEB}
+    leftovers = Leftovers(desk, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
+    leftovers.start_ended(WEB.unit)
+    leftovers.look(DB.unit)
+    desk.note(LocalUnit(unit=mirror_of(DB.unit), job="start"))
+    desk.looked(1)
+    leftovers.look(DB.unit)
+    assert [leftovers.take(DB.unit), leftovers.take(DB.unit)] == [True, False]

@@ -17,6 +17,7 @@ from synod.engine.desk import Desk
 from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
 from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
+from synod.engine.leftovers import Leftovers
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
 from synod.engine.readiness import Readiness
@@ -82,6 +83,7 @@ class Clients:
         """When units came into the log that were not in it when this node began to follow it."""
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
+        self.leftovers: Final = Leftovers(desk, mirrors)
         self._judge_at = NEVER
         self._is_put_off = False
         self.touched: dict[UnitName, None] = {}
@@ -170,7 +172,7 @@ class Clients:
             return False
         users = self._desk.state.edges.named_by.get(request.unit, {})
         mirrors = (mirror_of(request.unit), bound_of(request.unit))
-        return any(map(self._desk.is_being_started, (*mirrors, *users)))
+        return self.leftovers.take(request.unit) or any(map(self._desk.is_being_started, (*mirrors, *users)))
 
     def _is_optional(self, request: Place | Want | StartUnits | StopUnits) -> bool:
         """Whether nothing that is about to start here needs the provider that an await asks for."""

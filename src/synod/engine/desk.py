@@ -128,6 +128,10 @@ class Desk:
         if unit is not None:
             self.seen_stopping(self.seen(unit))
 
+    def is_start(self, job: int) -> bool:
+        """Whether a job that has not ended may start a unit."""
+        return job in self._starts
+
     def is_stop(self, job: int) -> bool:
         """Whether a job that has not ended is a stop of an annotated unit."""
         return job in self._stops

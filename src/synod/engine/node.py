@@ -208,6 +208,8 @@ class Node:
             case events.JobDone(job=job, result=result, unit=unit, text=text):
                 self._see(unit)
                 parts.resets.job_done(job, result, unit)
+                if self.desk.is_start(job):
+                    parts.clients.leftovers.start_ended(unit.unit)
                 self.desk.job_done(job)
                 parts.guard.job_done(job)
                 parts.keeper.job_done(job, result, text, unit.unit)
@@ -313,6 +315,7 @@ class Node:
         around = dict(touched)
         for unit in touched:
             parts.mirrors.look(unit)
+            parts.clients.leftovers.look(unit)
             for index in (edges.named_by, edges.needed_by, edges.before):
                 around |= {name: None for name in index.get(unit, ()) if parts.judge.matters(unit, name)}
             for index in concerned:
