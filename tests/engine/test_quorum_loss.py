@@ -9,8 +9,9 @@ from scenario import MSEC, SEC, cluster, node_of, row, said, spec, synodctl, sys
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.events import ClientGone
+from synod.engine.lease import RENEW_USEC
 from synod.engine.requests import ConfirmOff
-from synod.engine.vigil import MISSED_USEC, SILENT_USEC
+from synod.engine.vigil import MISSED_USEC, RESET_USEC, SILENT_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -38,6 +39,36 @@ def join_up(world: World) -> None:
     world.network.heal_all()
     world.run(20 * SEC)
 
+
+@pytest.mark.parametrize("late", "abc")
+@pytest.mark.parametrize("is_back", [True, False])
+def test_after_an_outage_of_the_network_the_last_to_be_back_has_a_while(late: str, *, is_back: bool) -> None:
+    world = with_devices(spec("db", nodes=late))
+    scatter(world)
+    world.run(5 * SEC)
+    world.network.heal_all()
+    world.network.isolate(lambda name: name == late, tuple(world.machines))
+    world.run_until(lambda: world.leader() is not None, "the other two have a leader")
+    world.run(SEC if is_back else RESET_USEC + RENEW_USEC)
+    verdicts = [text for machine in world.machines.values() for text in said(machine, MessageId.NODE_LOST)]
+    assert bool(verdicts) is not is_back
+    join_up(world)
+    assert (where(world, "db"), world[late].services.runs(u("db"))) == (late, 1) or not is_back
+
+
+def test_who_dies_just_after_an_outage_of_the_network_is_lost_as_soon_as_ever() -> None:
+    world = with_devices()
+    scatter(world)
+    world.run(5 * SEC)
+    world.network.heal_all()
+    world.run_until(
+        lambda: all(len(node_of(world, name).desk.connected) == 2 for name in "abc") and bool(world.leader()),
+        "all are back",
+    )
+    leader = world.leader()
+    assert leader is not None
+    next(machine for machine in world.machines.values() if machine is not leader).power_cut()
+    world.run_until(lambda: bool(said(leader, MessageId.NODE_LOST)), "it is lost", 1500 * MSEC)
 
 
 def test_only_what_says_so_stops_without_the_quorum_and_comes_back_with_it() -> None:

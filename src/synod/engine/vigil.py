@@ -12,7 +12,8 @@ answer of the node to a datagram, by whichever way, for as long as a lease, unle
 leader that stood still lately, or whose own link is down, concludes nothing from any silence. One that
 hears less than half of the others would lead no more if the nodes voted; where they do not, it offers the
 office to those that it does not hear before it calls them lost. Where they do, it concludes nothing from a
-silence until a majority has confirmed its office since.
+silence until a majority has confirmed its office since. One that has heard nobody for a while gives the
+others as long to come back as after a reset stream.
 """
 
 from collections.abc import Callable
@@ -97,6 +98,8 @@ class Vigil:
         """Whom each peer has said that it hears; one that is missing has not said anything on its stream."""
         self._telling: dict[NodeName, int] = {}
         """Nodes whose loss is on its way into the log, and by which proposal."""
+        self._alone_until = Usec(-RESET_USEC)
+        """When this node last got a stream while it had none."""
         self.is_leading = False
 
     @property
@@ -141,6 +144,8 @@ class Vigil:
 
     def heard(self, peer: NodeName) -> None:
         """Note a stream to a peer; tell it whom this node hears, and the others that the peer is heard."""
+        if len(self._desk.connected) == 1:
+            self._alone_until = self._desk.now
         self._losses.pop(peer, None)
         self._offered.pop(peer, None)
         self._fencing.forget(peer)
@@ -232,6 +237,8 @@ class Vigil:
             self._give_way(name)
         if self._has_voters() and self._lease.led_at < self._loss(name).since:
             return ""  # it may be cut off itself: its entry would be committed when all are back
+        if self._loss(name).since < self._alone_until and self._desk.now < self._alone_until + RESET_USEC:
+            return ""  # the whole network may have been down, and streams come back one after the other
         return self.silence(name)
 
     def _is_only_out_of_reach(self, name: NodeName) -> bool:
