@@ -316,7 +316,7 @@ def test_a_word_on_what_runs_everywhere_is_not_carried_out_by_two_agents(verb: s
     assert where(world, "db") == before
 
 
-@pytest.mark.parametrize("msec", range(50, 500, 50))
+@pytest.mark.parametrize("msec", range(50, 500, 5))  # also before the agent has read its units
 def test_a_start_that_finds_no_lease_under_a_new_agent_is_made_again(msec: int) -> None:
     """It waits for another job on its node until then. Its hold comes up all the same."""
     world = cluster(on("db", "a", after="disk"))

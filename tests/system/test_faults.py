@@ -20,6 +20,8 @@ Nodes=node3
 [Service]
 ExecStart=/bin/sleep infinity
 """
+DISK = "[Service]\nType=oneshot\nExecStart=/bin/sleep infinity\n"
+LATE = "[Unit]\nAfter=disk.service\n[X-Synod]\nNodes=node1\n[Service]\nExecStart=/bin/sleep infinity\n"
 HOLD_LIMIT_SEC = 3
 
 
@@ -89,6 +91,37 @@ def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) ->
         assert cluster.finish(start) == (0, "")
     assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
     assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
+
+
+def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluster: Cluster) -> None:
+    """A new agent has no lease at first; here it is taken away behind the back of the old one."""
+    with cluster.units({"disk.service": DISK, "late.service": LATE}):
+        cluster.ok("node1", "systemctl", "start", "--no-block", "disk.service")
+        cluster.ok("node2", "synodctl", "start", "late.service")
+        cluster.wait(lambda: cluster.property("node1", "late.service", "Job") != "", "it waits for the disk")
+        agent = cluster.agent("node1")
+        steps = (
+            f"kill -STOP {agent}", "rm /run/synod/lease", "systemctl stop disk.service",
+            "systemctl start synod-hold@late.service.service", f"kill -KILL {agent}",
+        )  # fmt: skip
+        cluster.ok("node1", "sh", "-c", "; ".join(steps))
+        cluster.wait(lambda: cluster.active("late.service") == ["node1"], "it is started again")
+
+
+def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_else(cluster: Cluster) -> None:
+    """The signal of a job does not tell its type (safety rule 6.1)."""
+    first = "[X-Synod]\nNodes=node1\n[Service]\nExecStart=/bin/sleep infinity\n"
+    second = first.replace("node1", "node2\nRequires=first.service")
+
+    def is_loaded() -> bool:
+        return bool(cluster.ok("node1", "systemctl", "list-units", "--all", "--no-legend", "first.service"))
+
+    with cluster.units({"first.service": first, "second.service": second}):
+        cluster.wait(lambda: not is_loaded(), "PID 1 forgets what does nothing")
+        cluster.ok("node2", "systemctl", "stop", "synod-gate@second.service.service")
+        cluster.wait(is_loaded, "the provider is loaded")
+        assert cluster.show("second.service")["desired"] != "started"
+        assert cluster.active("first.service") == cluster.active("second.service") == []
 
 
 @pytest.mark.parametrize("victim", NODES[:2])

@@ -86,6 +86,7 @@ class FakeUnit:
     job: int = 0
     job_type: str = ""
     alias_of: str = ""
+    condition: bool | None = None
     is_forgotten: bool = False
     """Whether PID 1 has not loaded it at the moment."""
     triggers: list[str] = field(default_factory=list)
@@ -311,6 +312,8 @@ class FakeSystemd:
             "NeedDaemonReload": Variant("b", False),
             "TriggeredBy": Variant("as", unit.triggers),
             "BusName": Variant("s", unit.bus_name),
+            "ConditionTimestampMonotonic": Variant("t", int(unit.condition is not None)),
+            "ConditionResult": Variant("b", bool(unit.condition)),
             "ExecMainCode": Variant("i", 1),
             "ExecMainStatus": Variant("i", 0),
             "StateChangeTimestamp": Variant("t", 1700000000000000),

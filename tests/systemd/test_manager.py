@@ -346,6 +346,17 @@ async def test_the_job_of_a_unit_that_was_loaded_for_it_is_reported(manager, sys
     assert recorder.new_jobs == ["db.service"]
 
 
+@pytest.mark.parametrize(("condition", "has_run"), [(None, True), (True, True), (False, False)])
+async def test_a_start_that_was_skipped_before_the_watch_began_is_known(
+    manager, systemd, recorder, condition, has_run
+):
+    systemd.add("db.service", condition=condition)
+    await manager.unit_files("db.service")
+    manager.watch("db.service")
+    await recorder.saw("unit", "db.service", "inactive", "dead")
+    assert (await manager.fresh_state("db.service")).condition_result is has_run
+
+
 async def test_units_that_change_together_are_read_together(manager, systemd, recorder):
     states = {"a.target": ("active", "active"), "b.target": ("inactive", "dead")}
     for name, (active, sub) in states.items():

@@ -139,10 +139,14 @@ class Bus:
         return wanted
 
     def _show(self, unit: UnitName) -> LocalUnit:
-        """Return a unit; how its last start went is known only to an agent that has had signals of it."""
+        """Return a unit; how its last start went is known only to an agent that has had signals of it.
+
+        That it was skipped can be asked of PID 1 while the hold keeps it loaded.
+        """
         known = self._host.services.show(unit)
         if (known.has_worked or known.was_skipped) and unit not in self._witnessed:
-            return replace(known, has_worked=False, was_skipped=False)
+            is_loaded = self._host.services.show(hold_of(unit)).is_up
+            return replace(known, has_worked=False, was_skipped=known.was_skipped and is_loaded)
         return known
 
     def _look(self, unit: UnitName) -> LocalUnit | None:

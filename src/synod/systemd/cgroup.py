@@ -14,6 +14,8 @@ from typing import Final
 from synod.base.errors import IndefiniteError
 
 CGROUP_ROOT: Final = Path("/sys/fs/cgroup")
+GROUPED: Final = ("service", "socket", "mount", "swap", "slice", "scope")
+"""Types of units that have a cgroup."""
 
 _GONE: Final = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
 """A group that vanishes while it is read; ENODEV is the kernel's answer for a file that was already open."""

@@ -17,6 +17,7 @@ from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
+from synod.systemd.cgroup import GROUPED
 from synod.systemd.jobs import JobResult, Jobs
 from synod.systemd.observer import Observer
 from synod.systemd.rows import Rows
@@ -39,11 +40,6 @@ JOB_READS_MAX: Final = 3
 
 SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
 DEFAULT_TARGET: Final = UnitName("default.target")
-
-_GROUPED: Final = ("service", "socket", "mount", "swap", "slice", "scope")
-"""Types of units that have a cgroup."""
-_WITHOUT_PROCESSES: Final = ("active", "exited")
-"""States of targets, timers and paths, and of a oneshot that has done its work."""
 
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@")
 """Our own, which are always there and go by no other name."""
@@ -261,11 +257,13 @@ class Manager:
             return brief_state(last.unit if last is not None else unit, control_group=group)
         row = await self._rows.read(unit)
         if row.active_state == "inactive" and (last is not None or row.job_id == 0):
+            if last is None and unit in self._proper and await self._was_skipped(unit):
+                self._watches.was_skipped(unit)
             return row.state(group)
         if row.is_running or row.active_state == "deactivating":
             group = await self._control_group(row.unit)
             # One that has ended meanwhile may have left processes in a group that is not known yet.
-            if group or row.sub_state in _WITHOUT_PROCESSES or unit.startswith(_TEMPLATES):
+            if group or row.is_without_processes or unit.startswith(_TEMPLATES):
                 return row.state(group)
         state = await self.unit_state(unit)
         if state.active_state == "inactive" and state.job_id == 0:
@@ -279,9 +277,13 @@ class Manager:
 
     async def _control_group(self, unit: UnitName) -> str:
         kind = unit.rpartition(".")[2]
-        if kind not in _GROUPED or unit.startswith(_TEMPLATES):
+        if kind not in GROUPED or unit.startswith(_TEMPLATES):
             return ""
         return str(await self._property(path_of(unit), f"{NAME}.{kind.capitalize()}", "ControlGroup"))
+
+    async def _was_skipped(self, unit: UnitName) -> bool:
+        was_checked = await self._property(path_of(unit), UNIT, "ConditionTimestampMonotonic")
+        return bool(was_checked) and not await self._property(path_of(unit), UNIT, "ConditionResult")
 
     async def _is_loaded(self, unit: UnitName) -> bool:
         try:

@@ -167,6 +167,11 @@ class ListedUnit:
         is_restarting = self.sub_state.startswith("auto-restart")
         return self.active_state in ("active", "reloading", "activating") and not is_restarting
 
+    @property
+    def is_without_processes(self) -> bool:
+        """Whether it is a target, timer or path that is up, or a oneshot that has done its work."""
+        return self.sub_state in ("active", "exited")
+
     def state(self, control_group: str) -> UnitState:
         """Return the row as a state, with what else has to be known."""
         return brief_state(

@@ -130,6 +130,12 @@ class Watches:
             watch.has_run, watch.has_worked = watch.has_begun, watch.has_begun and result == "done"
             watch.has_begun = watch.has_job = False
 
+    def was_skipped(self, unit: UnitName) -> None:
+        """Note that a condition has skipped the last start before the unit was watched."""
+        watch = self._watches.get(unit)
+        if watch is not None:
+            watch.has_run = watch.has_worked  # unless another one was seen to its end meanwhile
+
     def resync(self) -> None:
         """Read and report everything again: signals were missed."""
         for watch in self._watches.values():
