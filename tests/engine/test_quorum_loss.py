@@ -9,7 +9,6 @@ from scenario import MSEC, SEC, cluster, node_of, row, said, spec, synodctl, sys
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.events import ClientGone
-from synod.engine.lease import RENEW_USEC
 from synod.engine.requests import ConfirmOff
 from synod.engine.vigil import MISSED_USEC, RESET_USEC, SILENT_USEC
 from synod.model.spec import UnitSpec
@@ -48,8 +47,9 @@ def test_after_an_outage_of_the_network_the_last_to_be_back_has_a_while(late: st
     world.run(5 * SEC)
     world.network.heal_all()
     world.network.isolate(lambda name: name == late, tuple(world.machines))
-    world.run_until(lambda: world.leader() is not None, "the other two have a leader")
-    world.run(SEC if is_back else RESET_USEC + RENEW_USEC)
+    others = [node_of(world, name).desk for name in world.machines if name != late]
+    world.run_until(lambda: all(desk.connected for desk in others), "the other two have met")
+    world.run(2 * SEC if is_back else RESET_USEC + 5 * MSEC)
     verdicts = [text for machine in world.machines.values() for text in said(machine, MessageId.NODE_LOST)]
     assert bool(verdicts) is not is_back
     join_up(world)

@@ -109,6 +109,7 @@ class Vigil:
             return None
         marks = [self._lease.ends_at(name) for name in self._desk.state.nodes]
         marks.extend(self._fencing.deadline)
+        marks.append(Usec(self._alone_until + RESET_USEC))
         for name in self._losses:
             marks.extend(self.marks(name))
         marks += [Usec(since + GIVE_WAY_USEC) for since in self._offered.values()]
