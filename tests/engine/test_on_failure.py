@@ -27,9 +27,9 @@ from synod.sim.world import World
 STOP, IGNORE = Reaction.STOP, Reaction.IGNORE
 
 
-def running(*specs: UnitSpec, start: str = "db") -> World:
+def running(*specs: UnitSpec, start: str = "db", seed: int = 0) -> World:
     """A cluster in which these units run."""
-    world = cluster(*specs)
+    world = cluster(*specs, seed=seed)
     world.run(3 * SEC)
     for name in start.split():
         assert synodctl(world, "c", StartUnits(unit=u(name), is_waiting=True)).status == 0
@@ -73,14 +73,16 @@ def test_a_lost_node_is_no_failure_of_the_unit(reaction: Reaction) -> None:
 
 
 @pytest.mark.parametrize(("reaction", "left"), [(STOP, 0), (IGNORE, 1)])
-def test_other_instances(reaction: Reaction, left: int) -> None:
-    world = running(spec("db", instances=2, when_failed=reaction))
+@pytest.mark.parametrize("seed", range(16))
+def test_other_instances(reaction: Reaction, left: int, seed: int) -> None:
+    world = running(spec("db", instances=2, when_failed=reaction), seed=seed)
     crash(world)
     becomes(world, lambda: len(where(world, "db")) == left, "the others stop, or run on")
     assert row(world, "db").failure is not None
     world.run(10 * SEC)
     assert len(where(world, "db")) == left
     assert systemctl(world, "a", "start", "db").status == 0
+    assert "a" in where(world, "db"), "the start has not waited for the instance of its own node"
     becomes(world, lambda: len(where(world, "db")) == 2, "both run again")
 
 

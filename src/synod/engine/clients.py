@@ -346,8 +346,10 @@ class Clients:
         elif verdict.prospect is Prospect.WAITING:
             self._wait_on(one, verdict.text)
         elif isinstance(one.request, Place):
-            spec = self._desk.spec(one.unit)
-            if (spec is not None and spec.is_exclusive) and not self._readiness.exported(one.unit):
+            spec, grant = self._desk.spec(one.unit), self._desk.grant(one.unit)
+            if grant is not None and not grant.is_revoked:
+                self._show(one, f"{verdict.text}; waiting until it may start here as well")
+            elif (spec is not None and spec.is_exclusive) and not self._readiness.exported(one.unit):
                 where = ", ".join(self._readiness.holders(one.unit))
                 self._end_away(one, f"{one.unit} runs on {where}, not here")
         elif isinstance(one.request, StartUnits):
