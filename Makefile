@@ -61,7 +61,8 @@ bench-log: host ## the ordered log against etcd: throughput, latency, and the ga
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_log --output $(BUILD)/bench
 
 bench-ordering: host deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (3 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
+		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 conformance: host deb ## every dependency and event on one node and across three: the same but for what is intended (15 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m conformance --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/conformance
