@@ -46,9 +46,8 @@ class Agent:
         await turns(5)
         return LocalUnit(unit=unit, job="start")
 
-    async def read(self, unit: UnitName) -> LocalUnit:
+    def glance(self, unit: UnitName) -> None:
         self.looks.append(unit)
-        return LocalUnit(unit=unit, job="start")
 
     def feed(self, event: Asked) -> None:
         self.clients.append(event.client)
@@ -86,7 +85,7 @@ async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> Non
     assert agent.questions < 10
 
 
-async def test_the_node_knows_of_the_job_of_a_mirror_whose_await_asks() -> None:
+async def test_a_mirror_is_looked_at_when_its_await_asks() -> None:
     agent = Agent()
     agent.gates = []
     await Answers(agent).ask_waiter(client(1), "want", "db.service")

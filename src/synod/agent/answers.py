@@ -142,7 +142,7 @@ class Answers:
                 return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
             case "want":
                 await self._agent.know(unit)
-                await self._agent.jobs.read(mirror_of(unit))  # it has a job: the node need not start it too
+                self._agent.jobs.glance(mirror_of(unit))  # it has a job: the node need not start it too
                 await self._precedence.give_way()
                 return requests.Want(unit=unit)
             case "release":

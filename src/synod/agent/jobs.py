@@ -63,7 +63,7 @@ class JobRunner:
     def __init__(self, manager: Manager, feed: Callable[[Event], None]) -> None:
         self._manager = manager
         self._feed = feed
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[object]] = set()
         self._lingering: dict[UnitName, None] = {}
         self._prepared: dict[UnitName, asyncio.Event] = {}
         """Units that are kept loaded, and what is set when they have been started."""
@@ -75,6 +75,10 @@ class JobRunner:
     def look(self, effect: Look) -> None:
         """Read a unit, from now on; Looked follows, however long PID 1 cannot be asked."""
         self._spawn(self._look(effect))
+
+    def glance(self, unit: UnitName) -> None:
+        """Have news of a watched unit told now that would be put off; nobody waits for it."""
+        self._spawn(self.read(unit))
 
     def prepare(self, unit: UnitName) -> None:
         """Keep a unit loaded until it was started, or has waited for longer than usual.
@@ -98,7 +102,7 @@ class JobRunner:
     async def _look(self, effect: Look) -> None:
         self._feed(Looked(look=effect.look, unit=await self.read_surely(effect.unit)))
 
-    def _spawn(self, work: Coroutine[object, object, None]) -> None:
+    def _spawn(self, work: Coroutine[object, object, object]) -> None:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
