@@ -104,6 +104,21 @@ async def test_a_unit_that_waits_for_its_turn_is_loaded_until_its_start(
     assert loader.said == ["load web.service", "forget web.service"]
 
 
+async def test_a_glance_reads_a_unit_while_nobody_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    loader, asked = Loader(), asyncio.Queue[UnitName]()
+
+    async def stand_still(unit: UnitName) -> UnitState:
+        asked.put_nowait(unit)
+        await loader.is_over.wait()
+        return STATE
+
+    monkeypatch.setattr(loader, "fresh_state", stand_still)
+    runner = JobRunner(loader, lambda _: None)  # type: ignore[arg-type]
+    runner.glance(UnitName("synod-mirror@db.service.target"))
+    assert await asyncio.wait_for(asked.get(), 2) == "synod-mirror@db.service.target"
+    loader.is_over.set()
+
+
 async def test_the_fuse_and_mirrors_pass_other_starts() -> None:
     loader, events = Loader(), asyncio.Queue[Event]()
     runner = JobRunner(loader, events.put_nowait)  # type: ignore[arg-type]
