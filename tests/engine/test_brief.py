@@ -141,6 +141,16 @@ def test_a_provider_that_is_skipped_keeps_nobody_from_starting() -> None:
     assert (runs(world), where(world, "web")) == (0, "b")
 
 
+def test_nor_does_one_that_is_skipped_while_it_is_still_failed_from_its_last_run() -> None:
+    world = prepared()
+    behave(world, "tables", failures=1)
+    assert systemctl(world, "b", "start", "web").status != 0
+    behave(world, "tables", is_skipped=True)
+    assert systemctl(world, "b", "start", "web").status == 0
+    assert (runs(world), where(world, "web")) == (1, "b")
+    assert world["a"].services.show(u("tables")).active == "failed"
+
+
 def test_a_command_that_fails_keeps_what_requires_it_from_starting() -> None:
     world = prepared()
     behave(world, "tables", failures=1)

@@ -45,6 +45,16 @@ def with_command(*, is_again: bool) -> World:
     return world
 
 
+def after_a_failure() -> World:
+    """Return a cluster in which PID 1 still shows db as failed, and its hold is gone."""
+    world = running(on("db", "b"), on("web", "c", requires="db", after="db"), names="")
+    behave(world, "db", failures=1)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "b", "stop", "synod-hold@db.service")
+    world.run(SEC)
+    return world
+
+
 def running(*specs: UnitSpec, names: str) -> World:
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -88,6 +98,9 @@ class Case:
 
 CASES = {
     "start": Case(partial(pair, is_up=False), lambda w: w.systemctl("a", "start", u("web")), (("b", "c"),)),
+    "start after a failure": Case(
+        after_a_failure, lambda w: w.systemctl("c", "start", u("web")), (("b", "c"),), (2, 1), "ab"
+    ),
     "stop": Case(pair, lambda w: w.systemctl("b", "stop", u("db")), (("", ""),)),
     "restart": Case(pair, lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)),
     # A request that dies with the agent that took it has an unknown outcome.

@@ -145,6 +145,22 @@ def test_what_requires_a_command_starts_when_that_is_done_or_skipped(cluster: Cl
         assert cluster.moments("node2", "idle.service", STARTING) == []
 
 
+def test_a_start_that_is_skipped_is_no_failure_though_the_last_run_was(cluster: Cluster) -> None:
+    units = {
+        "once.service": "[Unit]\nConditionPathExists=!/run/once\n[X-Synod]\nNodes=node2\n"
+        "[Service]\nType=oneshot\nExecStart=/bin/touch /run/once\nExecStart=/bin/false\n",
+        "guest.service": "[X-Synod]\nNodes=node1\nRequires=once.service\nAfter=once.service\n"
+        "[Service]\nExecStart=/bin/sleep infinity\n",
+    }
+    with cluster.units(units):
+        assert cluster.systemctl("node1", "start", "guest.service") != 0
+        cluster.wait(lambda: not cluster.show("once.service")["placed_on"], "the grant is given back")
+        assert cluster.systemctl("node1", "start", "guest.service") == 0
+        assert cluster.property("node2", "once.service", "ActiveState") == "failed"
+        assert cluster.active("guest.service") == ["node1"]
+        cluster.ok("node2", "rm", "/run/once")
+
+
 def test_an_automatic_restart_waits_for_what_it_comes_after(cluster: Cluster) -> None:
     """Its gate is closed: since systemd 254 a Restart= does not look at ConditionPathExists=."""
     units = {

@@ -16,7 +16,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.effects import Look, RunJob
 from synod.engine.events import Event, JobDone, Looked, UnitSeen
 from synod.engine.guard import FUSE
-from synod.model.unit import LocalUnit, subject_of, unclear
+from synod.model.unit import DOWN_STATES, LocalUnit, subject_of, unclear
 from synod.planner.downtime import Times
 from synod.systemd.bus import NotConnectedError
 from synod.systemd.cgroup import is_populated
@@ -38,8 +38,8 @@ _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", FUSE)
 
 def local_unit(state: UnitState) -> LocalUnit:
     """Translate what PID 1 says of a unit, with a look at its cgroup when the unit is down."""
-    populated = False
-    if state.active_state in ("inactive", "failed"):
+    populated, is_down = False, state.active_state in DOWN_STATES
+    if is_down:
         try:
             populated = is_populated(state.control_group)
         except IndefiniteError:
@@ -52,7 +52,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         job=state.job_type or ("unknown" if state.job_id else ""),
         result=state.result,
         is_populated=populated,
-        was_skipped=state.active_state == "inactive" and not state.condition_result,
+        was_skipped=is_down and not state.condition_result,
         has_worked=state.has_worked,
     )
 

@@ -8,6 +8,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.desk import EPOCH_NONE
 from synod.model.command import Release
 from synod.model.memo import Memo
+from synod.model.unit import LocalUnit
 
 
 @dataclass(slots=True)
@@ -36,12 +37,17 @@ class Course:
     """Whether PID 1 was asked to load the unit before its turn."""
     is_unsure: bool = False
     """Whether PID 1 may never have taken the last job, and nothing would show it: the call had no answer,
-    or the hold is still that of the run before.
+    or the hold, or a failure, is still that of the run before.
     """
     is_inherited: bool = False
     """Whether an earlier agent opened the gate, and this one has seen nothing of a start."""
     ending: Release | None = None
     """How it has ended by itself: what the log is to be told."""
+
+    def has_failed(self, seen: LocalUnit) -> bool:
+        """Whether a unit that is down failed in this try: a start that is skipped leaves an old failure."""
+        is_old = seen.was_skipped and not self.was_up
+        return bool(self.failure) or (seen.active == "failed" and not is_old)
 
     def begin_anew(self) -> None:
         """Forget the last try: that the unit is down does not mean that it has ended."""

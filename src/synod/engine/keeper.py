@@ -182,7 +182,7 @@ class Keeper:
         return grant.is_revoked or row.desired is not Desired.STARTED or is_going
 
     def _start(self, unit: UnitName, grant: Grant, course: Course) -> None:
-        course.is_unsure = self._desk.seen(hold_of(unit)).is_up
+        course.is_unsure = self._desk.seen(hold_of(unit)).is_up or self._desk.seen(unit).has_failed
         self._remember(unit)  # before the gate opens
         self._gates.set(unit, grant, is_open=True)
         if unit not in self._desk.gates:
@@ -277,7 +277,7 @@ class Keeper:
             course.begin_anew()
             course.was_shut = course.is_overdue = False
             self._desk.touch([unit])
-        elif seen.active == "failed" or course.failure:
+        elif course.has_failed(seen):
             reason = course.failure or f"result '{seen.result}'"
             course.ending = self._proof(unit, course, Ending.FAILED, reason)
         else:
@@ -310,7 +310,7 @@ class Keeper:
         That is a grant, a provider or a lease, and may be there meanwhile.
         """
         has_worked = self._has_worked(unit, course, seen)
-        is_clean = seen.active == "inactive" and not course.failure and not has_worked
+        is_clean = not course.has_failed(seen) and not has_worked
         # A new agent has no lease at first.
         was_closed = course.was_shut or course.is_overdue or (course.is_inherited and seen.was_skipped)
         return is_clean and (was_closed or not self._judge.may_start(unit, is_running=True))

@@ -141,11 +141,11 @@ class Bus:
     def _show(self, unit: UnitName) -> LocalUnit:
         """Return a unit; how its last start went is known only to an agent that has had signals of it.
 
-        That it was skipped can be asked of PID 1 while the hold keeps it loaded.
+        That it was skipped can be asked of PID 1 while the hold, or a failure, keeps it loaded.
         """
         known = self._host.services.show(unit)
         if (known.has_worked or known.was_skipped) and unit not in self._witnessed:
-            is_loaded = self._host.services.show(hold_of(unit)).is_up
+            is_loaded = known.has_failed or self._host.services.show(hold_of(unit)).is_up
             return replace(known, has_worked=False, was_skipped=known.was_skipped and is_loaded)
         return known
 
