@@ -49,6 +49,11 @@ class Cable:
     def name(self, side: str) -> str:
         return f"synod-address-{side}"
 
+    def remove(self) -> None:
+        for side in MACS:
+            argv = ("ip", "netns", "del", self.name(side))
+            subprocess.run(argv, capture_output=True, timeout=30, check=False)
+
     def ip(self, side: str, *arguments: str, check: bool = True) -> str:
         argv = ("ip", "-n", self.name(side), *arguments)
         done = subprocess.run(argv, capture_output=True, text=True, timeout=30, check=False)
@@ -88,6 +93,7 @@ class Cable:
 @pytest.fixture
 def cable(program: Path) -> Iterator[Cable]:
     made = Cable(program)
+    made.remove()  # what a run that was killed has left
     try:
         for side in MACS:
             subprocess.run(("ip", "netns", "add", made.name(side)), check=True, timeout=30)
@@ -99,9 +105,7 @@ def cable(program: Path) -> Iterator[Cable]:
                 made.ip(side, *line.split())
         yield made
     finally:
-        for side in MACS:
-            subprocess.run(("ip", "netns", "del", made.name(side)), check=False, timeout=30,
-                           stderr=subprocess.DEVNULL)  # fmt: skip
+        made.remove()
 
 
 @pytest.mark.parametrize("instance", [V4, V6])
