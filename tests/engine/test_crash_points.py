@@ -55,6 +55,22 @@ def after_a_failure() -> World:
     return world
 
 
+def with_slow_db(*, failures: int = 0) -> World:
+    world = pair(is_up=False)
+    behave(world, "db", start_usec=100 * MSEC if failures else SEC, failures=failures)
+    return world
+
+
+def in_a_start(world: World, node: str, verb: str, name: str) -> None:
+    """Start web, and say something else while it waits."""
+    world.systemctl("c", "start", u("web"))
+    world.run(500 * MSEC)
+    if node == "c":
+        world.systemctl(node, verb, u(name))
+    else:
+        world.synodctl(node, StopUnits(unit=u(name), is_waiting=False))
+
+
 def running(*specs: UnitSpec, names: str) -> World:
     world = cluster(*specs)
     world.run(3 * SEC)
@@ -101,6 +117,16 @@ CASES = {
     "start after a failure": Case(
         after_a_failure, lambda w: w.systemctl("c", "start", u("web")), (("b", "c"),), (2, 1), "ab"
     ),
+    "start that fails": Case(
+        partial(with_slow_db, failures=1), lambda w: w.systemctl("c", "start", u("web")), (("", ""),), (1, 0)
+    ),
+    "start that is cancelled": Case(
+        with_slow_db, lambda w: in_a_start(w, "c", "cancel", "web"), (("b", ""),), (1, 0)
+    ),
+    "stop in a start": Case(with_slow_db, lambda w: in_a_start(w, "c", "stop", "web"), (("b", ""),), (1, 0)),
+    "stop of the provider in a start": Case(
+        with_slow_db, lambda w: in_a_start(w, "a", "stop", "db"), (("", ""),), (1, 0), "bc"
+    ),
     "stop": Case(pair, lambda w: w.systemctl("b", "stop", u("db")), (("", ""),)),
     "restart": Case(pair, lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)),
     # A request that dies with the agent that took it has an unknown outcome.
@@ -125,14 +151,13 @@ CASES = {
         partial(pair, everywhere="web", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
         (("b", "c"),), (1, 1),
     ),
-    # A gate that has lost its agent asks the next one, as a second start would.
     "command": Case(
         partial(with_command, is_again=False), lambda w: w.systemctl("c", "start", u("web")),
-        (("", "c"),), (1, 1), victims="ab",
+        (("", "c"),), (1, 1),
     ),
     "command, once more": Case(
         partial(with_command, is_again=True), lambda w: w.systemctl("c", "start", u("web")),
-        (("", "c"),), (2, 2), victims="ab",
+        (("", "c"),), (2, 2),
     ),
     "restart of what it is part of": Case(
         partial(running, on("db", "b"), on("web", "c", part_of="db"), names="db web"),
@@ -179,6 +204,54 @@ def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -
     world["b"].power_on()
     world.run(10 * SEC)
     assert where(world, "db") == "a"
+
+
+def test_a_start_that_waits_for_a_rival_to_go_outlives_its_agent() -> None:
+    world = running(on("db", "b"), on("web", "c", instances=None, conflicts="db"), names="db")
+    behave(world, "db", stop_usec=SEC)
+    world["c"].kill_agent()
+    start = world.wait(world.systemctl("c", "start", u("web")))
+    assert (start.status, where(world, "db"), where(world, "web")) == (0, "", "c")
+
+
+def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
+    world = running(on("db", "b"), on("web", "c", after="db", wants="db", dependency_timeout_usec=5 * SEC),
+                    names="")  # fmt: skip
+    behave(world, "db", start_usec=20 * SEC)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(4 * SEC)
+    world["c"].kill_agent()
+    world.run(2 * SEC)
+    assert start.status == 1
+
+
+def test_a_start_long_after_one_that_had_lost_its_agent_is_a_wish_of_its_own() -> None:
+    world = with_slow_db()
+    world.systemctl("c", "start", u("web"))
+    world.run(500 * MSEC)
+    world["c"].is_agent_wanted = False
+    world["c"].kill_agent()
+    world.synodctl("a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(200 * SEC)
+    start = world.systemctl("c", "start", u("web"))
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent_later(MSEC)
+    assert world.wait(start).status == 0
+
+
+def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment() -> None:
+    world = with_slow_db()
+    world.systemctl("c", "start", u("web"))
+    world.run(900 * MSEC)
+    world["c"].is_agent_wanted = False
+    world["c"].kill_agent()
+    systemctl(world, "c", "stop", "web")
+    world.run(SEC)
+    world["a"].disk.delay_usec = world["b"].disk.delay_usec = 100 * MSEC
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    world.run(5 * SEC)
+    assert (where(world, "db"), world["c"].services.runs(u("web"))) == ("b", 0)
 
 
 def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:

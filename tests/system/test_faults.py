@@ -93,6 +93,35 @@ def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) ->
     assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
 
 
+@ONE_RELEASE
+@pytest.mark.parametrize("signal", ["-KILL", "-TERM"])
+def test_a_start_is_stopped_while_its_gate_has_lost_the_agent(cluster: Cluster, signal: str) -> None:
+    with cluster.drop_in("node1", "db.service", SLOW_START):
+        start = cluster.begin("node2", "systemctl", "start", "web.service")
+        cluster.wait(lambda: bool(cluster.show("web.service")["placed_on"]), "the wish is in the log")
+        agent = cluster.agent("node2")
+        cluster.ok("node2", "sh", "-c", f"kill {signal} {agent}; systemctl stop web.service")
+        assert cluster.finish(start)[0] != 0
+        cluster.wait(lambda: cluster.active("db.service") == ["node1"], "the provider's start goes on")
+        cluster.settle()
+        cluster.wait(lambda: cluster.show("web.service")["desired"] == "stopped", "the wish is taken back")
+        assert cluster.active("web.service") == []
+
+
+@ONE_RELEASE
+def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> None:
+    with cluster.drop_in("node1", "db.service", SLOW_START):
+        start = cluster.begin("node2", "systemctl", "start", "web.service")
+        cluster.wait(lambda: bool(cluster.show("web.service")["placed_on"]), "the wish is in the log")
+        agent = cluster.agent("node2")
+        cluster.ok("node2", "kill", "-STOP", str(agent))
+        cluster.ask("node1", "stop", unit="db.service")
+        cluster.ok("node2", "kill", "-KILL", str(agent))
+        assert cluster.finish(start)[0] != 0
+        cluster.settle()
+        assert cluster.show("db.service")["desired"] == "stopped"
+
+
 def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluster: Cluster) -> None:
     """A new agent has no lease at first; here it is taken away behind the back of the old one."""
     with cluster.units({"disk.service": DISK, "late.service": LATE}):

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts that PID 1 calls off after their gates have said the wish: it is taken back with them."""
 
+from collections.abc import Callable
+
 from synod.base.ids import UnitName
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
@@ -45,10 +47,7 @@ class CallOffs:
         if not isinstance(one.request, Place) or one.revision == 0 or seen.is_unclear:
             return False
         one.has_job = one.has_job or bool(seen.job)
-        is_ours = desk.is_own_stop(one.unit) or self._judge.is_taken_along(one.unit)
-        is_going = desk.is_stopping or desk.is_leaving or desk.yields(one.unit) or not desk.is_settled
-        is_let_go = one.unit not in desk.specs
-        if is_ours or is_going or is_let_go or self._keeper.is_open(one.unit):
+        if self._has_other_cause(one.unit) or self._keeper.is_open(one.unit):
             one.has_job = False  # whatever has ended it was no word of anybody
         if not one.has_job or not seen.is_gone:
             one.is_read = False
@@ -57,12 +56,31 @@ class CallOffs:
             desk.doubt(one.unit)
         return one.is_read and not desk.is_in_doubt(one.unit)
 
+    def _has_other_cause(self, unit: UnitName) -> bool:
+        desk = self._desk
+        is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit)
+        is_going = desk.is_stopping or desk.is_leaving or desk.yields(unit) or not desk.is_settled
+        return is_ours or is_going or unit not in desk.specs
+
     def take_back(self, one: Waiting) -> None:
         """Take back the wish of a start that was called off before it began, unless others have it too."""
-        row = self._desk.row(one.unit)
-        if row.revision == one.revision and (self._desk.grant(one.unit) is not None or not row.grants):
-            wish = Wish(
-                unit=one.unit, desired=Desired.STOPPED, node=self._desk.me, revision=row.revision,
-                is_called_off=True,
-            )  # fmt: skip
-            self._proposals.put(wish, lambda _: None)
+        if self._is_own_wish(one.unit, one.revision):
+            self._proposals.put(self._denial(one.unit), lambda _: None)
+
+    def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
+        """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
+        is_off = self._desk.seen(unit).is_gone and not self._has_other_cause(unit)
+        if is_off and self._is_own_wish(unit, revision):
+            self._proposals.put(self._denial(unit), lambda _: done(unit))
+        else:
+            done(unit)
+
+    def _is_own_wish(self, unit: UnitName, revision: int) -> bool:
+        row = self._desk.row(unit)
+        return 0 < revision == row.revision and (self._desk.grant(unit) is not None or not row.grants)
+
+    def _denial(self, unit: UnitName) -> Wish:
+        revision = self._desk.row(unit).revision
+        return Wish(
+            unit=unit, desired=Desired.STOPPED, node=self._desk.me, revision=revision, is_called_off=True
+        )

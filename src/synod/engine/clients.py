@@ -15,13 +15,16 @@ from synod.engine.boot import BootWishes
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
+from synod.engine.grace import NEWS_USEC, Grace
 from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
 from synod.engine.leftovers import Leftovers
+from synod.engine.memos import Memos
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
+from synod.engine.resumption import Resumption
 from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Ending, Wish
@@ -36,12 +39,6 @@ from synod.model.wishes import holder, pulled_in
 PRIORITY_INFO: Final = 6
 NO_START: Final = ("", "stop")
 """Types of a unit's job by which nobody waits for its gate."""
-NEWS_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a unit that is new to the log is not given up: the first instance of a template is reported by
-one node, and by the others when they have heard of it.
-"""
-TOGETHER_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""How long a start waits for that of a unit it is colocated with: both may be in one transaction."""
 GATE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """How long an await leaves the wish to the gate of whoever needs the provider: asked for alone, and a moment
 earlier, the provider might be placed where that unit may not follow it.
@@ -70,6 +67,7 @@ class Clients:
         mirrors: Mirrors,
         proposals: Proposals,
         herald: Herald,
+        memos: Memos,
     ) -> None:
         self._desk = desk
         self._readiness = readiness
@@ -79,11 +77,11 @@ class Clients:
         self._proposals = proposals
         self._herald = herald
         self._waiting: dict[int, Waiting] = {}
-        self._met: dict[UnitName, Usec] = {}
-        """When units came into the log that were not in it when this node began to follow it."""
+        self.grace: Final = Grace(desk)
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self.leftovers: Final = Leftovers(desk, mirrors)
+        self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self._judge_at = NEVER
         self._is_put_off = False
         self.touched: dict[UnitName, None] = {}
@@ -110,14 +108,22 @@ class Clients:
             return self._dismiss(client, request)
         patience = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         one = Waiting(client, request, Usec(self._desk.now + patience))
-        one.news_until, one.tell_at = self._news_until(request.unit), Usec(self._desk.now + STATUS_USEC)
+        one.news_until, one.tell_at = self.grace.until(request.unit), Usec(self._desk.now + STATUS_USEC)
         self._waiting[client] = one
         if isinstance(request, Want):
             self._mirrors.awaited[request.unit] = self._mirrors.awaited.get(request.unit, 0) + 1
             self._desk.touch([request.unit])
         if not isinstance(request, StartUnits | StopUnits):
             self._desk.put(Extend(client=client, span=Usec(patience + ANSWER_USEC)))
-        if self._is_of_own_start(request):
+        one.is_early = isinstance(request, Place | Want) and self._resumption.is_pending
+        if not one.is_early:
+            self._begin(one)
+
+    def _begin(self, one: Waiting) -> None:
+        request, one.is_early = one.request, False
+        if self._resumption.resume(one):
+            pass
+        elif self._is_of_own_start(request):
             one.is_committed, one.is_optional = True, self._is_optional(request)
         elif isinstance(request, Want):
             one.wish_at = Usec(self._desk.now + GATE_USEC)
@@ -125,25 +131,6 @@ class Clients:
             one.wish_at = Usec(self._desk.now + NEWS_USEC)
         else:
             self._wish(one)
-
-    def meet(self, unit: UnitName) -> None:
-        """Note that an entry of the log named a unit."""
-        if unit in self._desk.state.rows:
-            self._met.setdefault(unit, self._desk.now if self._desk.is_registered else NEVER)
-        else:
-            self._met.pop(unit, None)
-
-    def _news_until(self, unit: UnitName) -> Usec:
-        """Say until when other nodes may still report a unit."""
-        if not self._desk.row(unit).reports:
-            return Usec(self._desk.now + NEWS_USEC)
-        met = self._met.get(unit, NEVER)
-        if met != NEVER and met + NEWS_USEC > self._desk.now:
-            return Usec(met + NEWS_USEC)
-        spec = self._desk.row(unit).spec
-        partners = spec.colocate_with if spec is not None else ()
-        is_alone = any(not self._desk.row(name).is_wanted for name in partners)
-        return Usec(self._desk.now + TOGETHER_USEC) if is_alone else NEVER
 
     def _is_moot(self, request: Place) -> bool:
         """Whether a gate has been left behind: its unit is not to start any more, or only later.
@@ -289,6 +276,7 @@ class Clients:
         """Answer whoever can be answered; tell the others what they wait for."""
         touched, self.touched = self.touched, {}
         self._boot.look()
+        self._resumption.look()
         is_due = self._judge_at <= self._desk.now
         self._is_put_off = not is_due
         if is_due:
@@ -298,6 +286,8 @@ class Clients:
             if is_calm and one.is_resting and one.request.unit not in touched:
                 continue
             one.is_resting = False
+            if one.is_early and not self._resumption.is_pending:
+                self._begin(one)
             if one.wish_at != NEVER:
                 self._wish_when_due(one)
             if self.call_offs.is_called_off(one):
@@ -307,6 +297,8 @@ class Clients:
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:
                 self._show(one, "waiting for the cluster's log to accept the wish")
+            if one.client in self._waiting and not one.is_early:
+                self._resumption.note(one)
         self.call_offs.look()
 
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
@@ -412,6 +404,7 @@ class Clients:
                 self._end(one, status, f"{one.unit} requires {provider}: {text}")
 
     def _forget(self, one: Waiting) -> None:
+        self._resumption.forget(one)
         if self._waiting.pop(one.client, None) is not None and isinstance(one.request, Want):
             self._mirrors.awaited[one.unit] -= 1
             if not self._mirrors.awaited[one.unit]:

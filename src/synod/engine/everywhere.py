@@ -49,7 +49,7 @@ class Everywhere:
         is_lacking = any(row.lacks.values()) and not row.is_left_alone
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
-        is_news = is_lacking or (is_stopped and self._judge.has_rival(unit))
+        is_news = is_lacking or (is_stopped and not seen.is_still and self._judge.has_rival(unit))
         handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._memos.of(unit).revision))
         is_going = is_stopped and row.revision > handled
         is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)

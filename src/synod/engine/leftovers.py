@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Awaits that outlive the start which brought them along, when that was the cluster's own.
+"""Awaits that outlive the start which brought them along, when that was the cluster's own, or its agent.
 
 PID 1 ends no job because the one that pulled it in is over. Such an await asks when nothing here is being
 started any more; taken for somebody's wish, it would start a provider that an administrator has stopped.
 """
+
+from collections.abc import Container
 
 from synod.base.ids import UnitName
 from synod.engine.desk import Desk
@@ -22,11 +24,18 @@ class Leftovers:
 
     def start_ended(self, unit: UnitName) -> None:
         """Note the end of a start that this node has asked for, however it went."""
+        self._expect(unit, self._mirrors.awaited)
+
+    def inherit(self, unit: UnitName) -> None:
+        """Note a start whose gate has told an earlier agent what it wishes; no await was heard since."""
+        self._expect(unit, ())
+
+    def _expect(self, unit: UnitName, heard: Container[UnitName]) -> None:
         spec = self._desk.specs.get(unit)
         if spec is None:
             return
         for provider in spec.pulled_in:
-            if not self._mirrors.has_file(provider) and provider not in self._mirrors.awaited:
+            if not self._mirrors.has_file(provider) and provider not in heard:
                 self._targets[provider] = (bound_of if provider in spec.binds_to else mirror_of)(provider)
                 self._desk.doubt(self._targets[provider])
 

@@ -353,7 +353,7 @@ class Node:
             parts.reporter.compare_again()
         self.desk.touch(change.units)
         for unit in change.units:
-            parts.clients.meet(unit)
+            parts.clients.grace.meet(unit)
         for name in change.nodes:
             self.desk.touch(parts.readiness.exports_of(name))
             row = self.state.nodes.get(name)
@@ -387,7 +387,7 @@ class Node:
         self._compaction.installed(snapshot)
         parts.reporter.compare_again()
         for unit in desk.state.rows:
-            parts.clients.meet(unit)
+            parts.clients.grace.meet(unit)
         parts.links.look()
         if desk.state.successor:
             self._close(snapshot.index, snapshot.term)

@@ -81,7 +81,7 @@ class Parts:
         )  # fmt: skip
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(
-            desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald
+            desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept
         )
         self.holds: Final = Holds(desk, self.barriers, self.judge, self.keeper, self.proposals)
         self.orders: Final = Orders(desk, self.readiness)

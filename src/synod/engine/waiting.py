@@ -18,6 +18,8 @@ class Waiting:
     client: int
     request: Place | Want | StartUnits | StopUnits
     deadline: Usec
+    is_early: bool = False
+    """Whether it has asked before this agent knew what the one before it had been asked."""
     is_committed: bool = False
     """Whether the wish is in the log: before that, an old failure is no verdict."""
     is_optional: bool = False

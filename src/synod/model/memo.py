@@ -6,8 +6,11 @@ from typing import Final
 
 from synod.base.codec import MalformedError
 from synod.base.ids import UnitName, is_unit_name
+from synod.base.usec import Usec
 from synod.model.command import Release
 from synod.model.payload import decode_command, encode_command
+
+_LONG_AGO: Final = Usec(0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -16,7 +19,8 @@ class Memo:
 
     revision: int = 0
     """Of the last word that was carried out (Instances=all); 0 when none was since the boot. Of a bound
-    target: the epoch of the provider that it stands for.
+    target: the epoch of the provider that it stands for. Of a gate: the entry of its wish, 0 when it needed
+    none; until that is said, the least entry that it can get.
     """
     cause: UnitName | None = None
     """The unit with which it went down, and is to come back."""
@@ -24,6 +28,10 @@ class Memo:
     """Whether a start is due that PID 1 has skipped at a closed gate, or is not known to have taken."""
     ending: Release | None = None
     """How it ended by itself, until the log has that."""
+    is_said: bool = False
+    """Whether the log has all that a gate wishes for."""
+    until: Usec = _LONG_AGO
+    """When a gate has waited long enough, by CLOCK_BOOTTIME."""
 
 
 BLANK: Final = Memo()
@@ -32,13 +40,16 @@ BLANK: Final = Memo()
 def format_memo(memo: Memo) -> str:
     """Return lines of KEY=VALUE; the ending is the log's entry, in hexadecimal."""
     ending = encode_command(memo.ending).hex() if memo.ending is not None else ""
-    return f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
+    return (
+        f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
+        f"said={memo.is_said:d}\nuntil={memo.until}\n"
+    )
 
 
 def parse_memo(text: str) -> Memo:
     """Read what format_memo() wrote; what is missing or damaged says that nothing was done."""
     fields = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
-    revision, cause = fields.get("revision", ""), fields.get("cause", "")
+    revision, cause, until = (fields.get(key, "") for key in ("revision", "cause", "until"))
     if not revision.isdecimal():
         return BLANK
     return Memo(
@@ -46,6 +57,8 @@ def parse_memo(text: str) -> Memo:
         cause=UnitName(cause) if is_unit_name(cause) else None,
         is_owed=fields.get("owed") == "1",
         ending=_ending(fields.get("ending", "")),
+        is_said=fields.get("said") == "1",
+        until=Usec(int(until)) if until.isdecimal() else _LONG_AGO,
     )
 
 

@@ -92,6 +92,11 @@ def bound_of(unit: UnitName) -> UnitName:
     return UnitName(f"synod-bound@{unit}.target")
 
 
+def gate_of(unit: UnitName) -> UnitName:
+    """Name the service whose start job delays that of the unit until the cluster has answered."""
+    return UnitName(f"synod-gate@{unit}.service")
+
+
 def hold_of(unit: UnitName) -> UnitName:
     """Name the service whose stop job delays that of the unit until its dependants are down."""
     return UnitName(f"synod-hold@{unit}.service")

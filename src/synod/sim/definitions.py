@@ -12,7 +12,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.guard import FUSE
 from synod.model.memo import Memo, format_memo, parse_memo
 from synod.model.spec import UnitSpec
-from synod.model.unit import bound_of, hold_of, mirror_of
+from synod.model.unit import bound_of, gate_of, hold_of, mirror_of
 
 DRAIN: Final = UnitName("synod-drain.service")
 LEASE: Final = "lease"
@@ -85,7 +85,7 @@ class Behaviour:
 
 def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = False) -> UnitFile:
     """Return a unit with the drop-in that the generator writes, where Nodes= keeps the ``remote`` off."""
-    gate = UnitName(f"synod-gate@{spec.unit}.service")
+    gate = gate_of(spec.unit)
     requires, wants, after = [gate], [hold_of(spec.unit)], [gate]
     for names, mirror, found in (
         (spec.requires, mirror_of, requires),

@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Starts that wait at their gates while one agent ends and the next one begins (safety rule 6.1).
+
+A gate that has lost its agent asks again. Taken for a new wish, that would undo a stop that came in between
+and repeat a start that has failed; and a start that was called off meanwhile has no gate left to ask. So a
+gate has a memo for as long as it waits.
+"""
+
+from synod.base.ids import UnitName
+from synod.engine.calloffs import CallOffs
+from synod.engine.desk import Desk
+from synod.engine.keeper import Keeper
+from synod.engine.leftovers import Leftovers
+from synod.engine.memos import Memos
+from synod.engine.requests import Place
+from synod.engine.waiting import Waiting
+from synod.model.memo import BLANK, Memo
+from synod.model.unit import gate_of, subject_of
+
+
+class Resumption:
+    """Leaves the memos of gates, and takes up those that an earlier agent has left."""
+
+    def __init__(
+        self, desk: Desk, memos: Memos, keeper: Keeper, call_offs: CallOffs, leftovers: Leftovers
+    ) -> None:
+        self._desk = desk
+        self._memos = memos
+        self._keeper = keeper
+        self._call_offs = call_offs
+        self._leftovers = leftovers
+        waited = (name for name, memo in memos.kept.items() if memo != BLANK)
+        self._found = [subject_of(name) for name in waited if name == gate_of(subject_of(name))]
+        self._said: dict[UnitName, int] = {}
+        """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
+        keeper.only_here.update(dict.fromkeys(self._found, 0))  # it may have been called off
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether it is too early to tell a question that is asked again from a new one."""
+        return bool(self._found)
+
+    def note(self, one: Waiting) -> None:
+        """Bring the memo of a gate that waits up to date."""
+        if isinstance(one.request, Place) and self._desk.is_settled:
+            revision = one.revision if one.is_committed else self._desk.row(one.unit).revision + 1
+            memo = Memo(revision=revision, is_said=one.is_committed, until=one.deadline)
+            self._memos.leave(gate_of(one.unit), memo)
+
+    def forget(self, one: Waiting) -> None:
+        """Note that a client waits no more."""
+        if isinstance(one.request, Place) and one.unit not in self._found:
+            self._memos.leave(gate_of(one.unit), BLANK)
+
+    def resume(self, one: Waiting) -> bool:
+        """Give a gate that asks again its wish and the time that it has left; return whether it is one."""
+        if not isinstance(one.request, Place) or one.unit not in self._said:
+            return False
+        one.is_committed, one.has_job, one.revision = True, True, self._said.pop(one.unit)
+        one.deadline = self._memos.of(gate_of(one.unit)).until
+        self._let_go(one.unit)
+        return True
+
+    def look(self) -> None:
+        """Find out which wishes have reached the log, and take those back whose start is gone."""
+        if not (self._found or self._said) or not self._desk.may_judge:
+            return
+        found, self._found = self._found, []
+        for unit in found:
+            memo, row = self._memos.of(gate_of(unit)), self._desk.row(unit)
+            is_another = memo.until <= self._desk.now and bool(self._desk.seen(unit).job)
+            if (memo.is_said or memo.revision <= row.revision) and not is_another:
+                self._said[unit] = memo.revision if memo.is_said else row.revision
+                self._leftovers.inherit(unit)
+            else:
+                self._end(unit)  # whoever asks wishes anew
+        for unit in [unit for unit in self._said if not self._desk.seen(unit).job]:
+            self._call_offs.take_back_unasked(unit, self._said.pop(unit), self._end)
+
+    def _end(self, unit: UnitName) -> None:
+        self._memos.leave(gate_of(unit), BLANK)
+        self._let_go(unit)
+
+    def _let_go(self, unit: UnitName) -> None:
+        self._keeper.only_here.pop(unit, None)
+        self._desk.touch([unit])
