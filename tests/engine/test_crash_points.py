@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import Epoch, NodeName
 from synod.engine.course import inherited
@@ -209,8 +209,12 @@ def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -
 def test_a_start_that_waits_for_a_rival_to_go_outlives_its_agent() -> None:
     world = running(on("db", "b"), on("web", "c", instances=None, conflicts="db"), names="db")
     behave(world, "db", stop_usec=SEC)
+    world["c"].is_agent_wanted = False
     world["c"].kill_agent()
-    start = world.wait(world.systemctl("c", "start", u("web")))
+    start = world.systemctl("c", "start", u("web"))
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    world.wait(start)
     assert (start.status, where(world, "db"), where(world, "web")) == (0, "", "c")
 
 
@@ -252,6 +256,7 @@ def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment()
     world["c"].start_agent()
     world.run(5 * SEC)
     assert (where(world, "db"), world["c"].services.runs(u("web"))) == ("b", 0)
+    assert not row(world, "web").is_wanted
 
 
 def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:

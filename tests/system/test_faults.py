@@ -122,6 +122,18 @@ def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> 
         assert cluster.show("db.service")["desired"] == "stopped"
 
 
+@ONE_RELEASE
+def test_a_stop_in_a_start_is_not_lost_with_the_agent(cluster: Cluster) -> None:
+    """The hold, which would wait for the next agent, is not up yet."""
+    with cluster.drop_in("node1", "db.service", SLOW_START):
+        cluster.ask("node2", "start", unit="db.service")
+        has_memo = ("grep", "-q", "^begun=[1-9]", "/run/synod/memo/db.service")
+        cluster.wait(lambda: cluster.run("node1", *has_memo).returncode == 0, "the agent has seen it begin")
+        cluster.ok("node1", "sh", "-c", f"kill -KILL {cluster.agent('node1')}; systemctl stop db.service")
+        cluster.wait(lambda: not cluster.show("db.service")["placed_on"], "the grant is given back")
+        assert cluster.active("db.service") == []
+
+
 def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluster: Cluster) -> None:
     """A new agent has no lease at first; here it is taken away behind the back of the old one."""
     with cluster.units({"disk.service": DISK, "late.service": LATE}):

@@ -37,6 +37,23 @@ def test_a_role_changes_over_and_follows_its_database(cluster: Cluster) -> None:
         assert cluster.active("base.service") == ["node1", "node3"]
 
 
+def test_of_two_commands_that_overlap_the_later_one_counts(cluster: Cluster) -> None:
+    def is_stopping() -> bool:
+        return cluster.property("node1", "slow.service", "ActiveState") == "deactivating"
+
+    with cluster.units({"slow.service": f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStop=/bin/sleep 1.5\n"}):
+        cluster.ok("node1", "systemctl", "start", "slow.service")
+        cluster.ok("node1", "systemctl", "stop", "--no-block", "slow.service")
+        cluster.wait(is_stopping, "it is on its way down")
+        cluster.ok("node1", "systemctl", "start", "slow.service")
+        assert cluster.active("slow.service") == ["node1"]
+        restart = cluster.begin("node1", "systemctl", "restart", "slow.service")
+        cluster.wait(is_stopping, "it is in the first half of the restart")
+        assert cluster.ask("node2", "stop", unit="slow.service")[0] == 0
+        assert cluster.finish(restart)[0] != 0
+        cluster.wait(lambda: not cluster.show("slow.service")["placed_on"], "the grant is given back")
+
+
 def test_a_ticket_starts_and_stops_its_units(cluster: Cluster) -> None:
     with cluster.units({"site.service": f"[X-Synod]\nTicket=north\n{SERVICE}"}):
         assert cluster.systemctl("node1", "start", "site.service") == 1

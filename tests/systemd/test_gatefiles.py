@@ -257,7 +257,7 @@ def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
     ending = Release(unit="db.service", node="a", epoch=9, ending=Ending.FAILED, reason="two\nlines")
     memos = {
         "db.service": Memo(revision=7, ending=ending),
-        "web.service": Memo(cause="db.service", is_owed=True),
+        "web.service": Memo(cause="db.service", is_owed=True, begun=5),
         "synod-gate@web.service.service": Memo(revision=8, is_said=True, until=90_000_000),
     }
     for unit, memo in memos.items():

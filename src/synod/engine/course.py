@@ -6,9 +6,10 @@ from dataclasses import dataclass
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.desk import EPOCH_NONE
-from synod.model.command import Release
+from synod.model.command import Desired, Release
 from synod.model.memo import Memo
-from synod.model.unit import LocalUnit
+from synod.model.rows import Row
+from synod.model.unit import RESTART_JOBS, LocalUnit
 
 
 @dataclass(slots=True)
@@ -30,6 +31,10 @@ class Course:
     """Whether the gate was opened for a start that is not known to have waited for it. PID 1 may have
     skipped that a moment before: at boot, or when the unit ran elsewhere, nothing waits.
     """
+    has_begun: bool = False
+    """Whether it was seen on its way up or down in this try: then it has no hold that would tell."""
+    word: int = 0
+    """The entry of the last stop that this node has heard of, or a later one."""
     was_up: bool = False
     is_released: bool = False
     failure: str = ""
@@ -44,14 +49,31 @@ class Course:
     ending: Release | None = None
     """How it has ended by itself: what the log is to be told."""
 
+    def follow(self, seen: LocalUnit) -> None:
+        """Note whether the next agent may take it for an end, if it finds the unit down."""
+        is_moving = seen.active in ("activating", "deactivating")
+        is_free = self.was_tried and not self.was_shut and not seen.is_up
+        self.has_begun = is_free and (self.has_begun or is_moving)
+
     def has_failed(self, seen: LocalUnit) -> bool:
         """Whether a unit that is down failed in this try: a start that is skipped leaves an old failure."""
         is_old = seen.was_skipped and not self.was_up
         return bool(self.failure) or (seen.active == "failed" and not is_old)
 
+    def is_overtaken(self, row: Row, seen: LocalUnit) -> bool:
+        """Note the log's word; return whether it is a stop that has come in the middle of a restart.
+
+        The second half of that would ask at the gate, and pass for a later wish.
+        """
+        if row.desired is not Desired.STOPPED or row.revision == self.word or seen.is_unclear:
+            return False
+        self.word = row.revision
+        return seen.job in RESTART_JOBS and self.job is None
+
     def begin_anew(self) -> None:
         """Forget the last try: that the unit is down does not mean that it has ended."""
         self.was_tried, self.is_inherited, self.failure, self.ending = False, False, "", None
+        self.has_begun = False
 
 
 def inherited(
@@ -61,6 +83,8 @@ def inherited(
     granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
     courses = {unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in granted.items()}
     for unit, memo in memos.items():
+        if memo.begun and gates.get(unit, memo.begun) == memo.begun:
+            courses[unit] = Course(memo.begun, was_tried=True, is_inherited=True, has_begun=True)
         if memo.is_owed and unit in courses:
             courses[unit].is_unsure = True
         ending = memo.ending

@@ -18,7 +18,7 @@ from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.memo import Memo
 from synod.model.rows import Grant, barred
-from synod.model.unit import DOWN_JOBS, LocalUnit
+from synod.model.unit import LocalUnit
 
 
 class Everywhere:
@@ -91,13 +91,13 @@ class Everywhere:
             self._desk.touch([unit])
             self._barriers.paused.pop(unit, None)
             self.forget(unit)
-            if not seen.is_gone and seen.job not in DOWN_JOBS:
+            if not seen.is_gone and seen.job != "stop":
                 self._asked[self._desk.stop(unit)] = unit
         elif may_start and seen.is_gone:
             self._wishes[unit] = row.revision
             self._barriers.paused.pop(unit, None)
             self._asked[self._desk.run("start", unit)] = unit
-        elif seen.is_up:
+        elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._wishes[unit] = row.revision
 
     def _remember(self, unit: UnitName) -> None:

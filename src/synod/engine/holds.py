@@ -16,11 +16,14 @@ from synod.engine.barriers import Barriers
 from synod.engine.desk import Desk
 from synod.engine.effects import Reply
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
+from synod.engine.memos import Memos
 from synod.engine.proposals import Proposals
 from synod.engine.requests import ReleaseHold
 from synod.engine.verdict import Judge
 from synod.model.command import Alarm, Desired, Interruption, Wish
+from synod.model.memo import BLANK, Memo
 from synod.model.state import Change
+from synod.model.unit import hold_of, subject_of
 
 COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long a stop waits for its wish to be committed."""
@@ -30,13 +33,18 @@ class Holds:
     """Stops of this node's units, from the hold's question to its answer."""
 
     def __init__(
-        self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals
-    ) -> None:
+        self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals,
+        memos: Memos,
+    ) -> None:  # fmt: skip
         self._desk = desk
         self._barriers = barriers
         self._judge = judge
         self._keeper = keeper
         self._proposals = proposals
+        self._memos = memos
+        said = (name for name, memo in memos.kept.items() if memo.is_said)
+        self._said = {name: None for name in said if name == hold_of(subject_of(name))}
+        """Holds that wait with their wish in the log: said once more, it would undo a later start."""
         self._asking: dict[int, tuple[UnitName, Usec]] = {}
         self._early: dict[int, tuple[ReleaseHold, Usec, bool]] = {}
         """Questions that came before this agent knew the cluster or its own units.
@@ -67,8 +75,15 @@ class Holds:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
                 self._judge_stop(client, request, is_ours=is_ours)
+        for hold in [hold for hold in self._said if self._is_over(hold)]:
+            del self._said[hold]
+            self._memos.leave(hold, BLANK)
         # What is left of the lease is for the stop itself.
         self._let_go([client for client, (unit, _) in self._asking.items() if self._desk.yields(unit)])
+
+    def _is_over(self, hold: UnitName) -> bool:
+        seen = self._desk.seen(hold)
+        return self._desk.are_units_read and seen.active != "deactivating" and not seen.is_unclear
 
     def _judge_stop(self, client: int, request: ReleaseHold, *, is_ours: bool = False) -> None:
         unit = request.unit
@@ -82,6 +97,7 @@ class Holds:
             self._desk.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         is_wish = request.job == "stop" and not request.is_masked and not is_ours
+        is_wish = is_wish and hold_of(unit) not in self._said
         if is_wish and spec.is_exclusive and self._is_said_here(unit):
             self._asking[client] = (unit, Usec(self._desk.now + COMMIT_USEC))
             self._commit(unit, self._answered(client, unit))
@@ -132,6 +148,9 @@ class Holds:
         revision = self._desk.row(unit).revision
 
         def settled(change: Change | None) -> None:
+            if not self._is_over(hold_of(unit)):
+                self._said[hold_of(unit)] = None
+                self._memos.leave(hold_of(unit), Memo(is_said=True))
             answered()
             was_late = self._keeper.only_here.pop(unit, None) is not None
             if change is None or (change.refusal and was_late):

@@ -84,8 +84,10 @@ class Keeper:
         ending = course.ending if course is not None else None
         cause = self._barriers.paused.get(unit)
         is_owed = course.is_unsure if course is not None else unit in self.everywhere.owed
-        if ending is not known.ending or cause != known.cause or is_owed != known.is_owed:
-            memo = Memo(revision=known.revision, cause=cause, is_owed=is_owed, ending=ending)
+        begun = course.epoch if course is not None and course.has_begun else EPOCH_NONE
+        is_new = (cause, is_owed, begun) != (known.cause, known.is_owed, known.begun)
+        if is_new or ending is not known.ending:
+            memo = Memo(revision=known.revision, cause=cause, is_owed=is_owed, ending=ending, begun=begun)
             self._memos.leave(unit, memo)
 
     def _is_back(self, unit: UnitName) -> bool:
@@ -173,7 +175,7 @@ class Keeper:
         self.everywhere.forget(unit)
         course = self._courses.get(unit)
         if course is None or course.epoch != epoch:
-            course = self._courses[unit] = Course(epoch)
+            course = self._courses[unit] = Course(epoch, word=self._desk.row(unit).revision)
         return course
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
@@ -227,12 +229,17 @@ class Keeper:
                 course.is_overdue = True
             course.was_tried = course.was_tried or seen.is_up or unit in self._desk.gates
             course.was_up = course.was_up or seen.is_up
+        course.follow(seen)
 
     def _take_down(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         told = self._desk.row(unit).observed.get(self._desk.me)  # by the agent before this one, perhaps
         course.was_up = course.was_up or seen.is_up or told in UP_STATES
         self._stop(unit, course, seen)
-        if seen.is_gone and course.job is None:
+        if course.is_overtaken(self._desk.row(unit), seen) and not self._desk.is_stopping:
+            course.job, course.is_being_stopped = self._desk.stop(unit), True
+        # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
+        is_parked = seen.is_still and seen.job == "start" and self._desk.row(unit).is_wanted
+        if (seen.is_gone or is_parked) and course.job is None:
             self._release(unit, course, Ending.STOPPED, "stopped")
 
     def _stop(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
@@ -240,7 +247,7 @@ class Keeper:
         course.begin_anew()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
-        if seen.is_down:
+        if seen.is_down or (seen.active == "deactivating" and seen.job == "start"):
             pass  # a start job waits at the gate, where it says what is wanted; leftovers heed no job
         elif course.job is not None or self._desk.is_stopping or unit in self._desk.defiant:
             pass
@@ -265,8 +272,8 @@ class Keeper:
 
     def _conclude(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         """Say how a unit has ended, or have it started again."""
-        is_unsure = course.is_unsure or (course.is_inherited and self._has_left_no_trace(unit, seen))
-        if unit in self._barriers.paused or is_unsure:
+        is_lost = course.is_inherited and not course.has_begun and self._has_left_no_trace(unit, seen)
+        if unit in self._barriers.paused or course.is_unsure or is_lost:
             # Also a start that failed while its provider was going down: it is made again with the provider.
             course.begin_anew()
             course.is_unsure = False

@@ -38,7 +38,7 @@ from synod.model.image import decode_state, encode_state
 from synod.model.memo import Memo
 from synod.model.payload import decode_command
 from synod.model.state import ClusterState
-from synod.model.unit import LocalUnit, subject_of
+from synod.model.unit import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""
@@ -271,7 +271,9 @@ class Node:
     def _see(self, unit: LocalUnit) -> None:
         was_stopping = self.desk.seen(unit.unit).job == "stop"
         self.desk.note(unit)
-        if self.desk.seen_stopping(unit) and was_stopping and unit.is_up:
+        is_over = self.desk.seen_stopping(unit) and was_stopping and unit.is_up
+        # While its hold still waits, the job has not failed: it was cancelled.
+        if is_over and self.desk.seen(hold_of(unit.unit)).active != "deactivating":
             # Only an agent that is gone can have asked for that: nobody else hears how the job ended.
             self._parts.resets.resists(unit.unit)
             self._parts.keeper.everywhere.resists(unit.unit)

@@ -5,12 +5,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.codec import MalformedError
-from synod.base.ids import UnitName, is_unit_name
+from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.base.usec import Usec
 from synod.model.command import Release
 from synod.model.payload import decode_command, encode_command
 
 _LONG_AGO: Final = Usec(0)
+_NO_EPOCH: Final = Epoch(0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,8 +29,10 @@ class Memo:
     """Whether a start is due that PID 1 has skipped at a closed gate, or is not known to have taken."""
     ending: Release | None = None
     """How it ended by itself, until the log has that."""
+    begun: Epoch = _NO_EPOCH
+    """The grant under which it is on its way up or down."""
     is_said: bool = False
-    """Whether the log has all that a gate wishes for."""
+    """Whether the log has all that a gate or a hold wishes for."""
     until: Usec = _LONG_AGO
     """When a gate has waited long enough, by CLOCK_BOOTTIME."""
 
@@ -42,14 +45,14 @@ def format_memo(memo: Memo) -> str:
     ending = encode_command(memo.ending).hex() if memo.ending is not None else ""
     return (
         f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
-        f"said={memo.is_said:d}\nuntil={memo.until}\n"
+        f"begun={memo.begun}\nsaid={memo.is_said:d}\nuntil={memo.until}\n"
     )
 
 
 def parse_memo(text: str) -> Memo:
     """Read what format_memo() wrote; what is missing or damaged says that nothing was done."""
     fields = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
-    revision, cause, until = (fields.get(key, "") for key in ("revision", "cause", "until"))
+    revision, cause, begun, until = (fields.get(key, "") for key in ("revision", "cause", "begun", "until"))
     if not revision.isdecimal():
         return BLANK
     return Memo(
@@ -57,6 +60,7 @@ def parse_memo(text: str) -> Memo:
         cause=UnitName(cause) if is_unit_name(cause) else None,
         is_owed=fields.get("owed") == "1",
         ending=_ending(fields.get("ending", "")),
+        begun=Epoch(int(begun)) if begun.isdecimal() else _NO_EPOCH,
         is_said=fields.get("said") == "1",
         until=Usec(int(until)) if until.isdecimal() else _LONG_AGO,
     )

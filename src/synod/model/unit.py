@@ -10,7 +10,8 @@ UP_STATES: Final = ("active", "reloading", "refreshing")
 """ActiveState values under which a unit does its work (systemctl(1), "is-active")."""
 DOWN_STATES: Final = ("inactive", "failed")
 """Those under which it does nothing."""
-DOWN_JOBS: Final = ("stop", "restart", "try-restart")
+RESTART_JOBS: Final = ("restart", "try-restart")
+DOWN_JOBS: Final = ("stop", *RESTART_JOBS)
 """Jobs that take a unit down first, whatever comes after that."""
 
 

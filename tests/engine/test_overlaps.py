@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A second command while the first one is under way: the later word counts, as on one node."""
+
+from dataclasses import replace
+from typing import Final
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, row, systemctl, u, where
+
+from synod.base.ids import NodeName
+from synod.engine.requests import MoveTo, StartUnits, StopUnits
+from synod.model.command import Desired
+from synod.sim.world import Call, World
+
+HOMES: Final = {"db": "b", "web": "c"}
+SLOW_USEC: Final = 1500 * MSEC
+"""Of each start and stop; the second command comes in the middle of the first or of the second of them."""
+MOMENTS: Final = (SLOW_USEC // 2, 3 * SLOW_USEC // 2)
+
+AT_REST: Final = ("systemctl start", "synodctl start")
+RUNNING: Final = ("systemctl stop", "synodctl stop", "systemctl restart")
+LATER: Final = (*AT_REST, *RUNNING)
+UNHEARD: Final = [(first, "systemctl stop web") for first in ("synodctl start web", "systemctl restart db")]
+"""A stop of what is down here, or is being stopped by the cluster, is no wish: synod-unit(5)."""
+PAIRS: Final = [
+    (f"{first} {one}", f"{second} {other}")
+    for first in LATER for one in HOMES for second in LATER for other in HOMES
+    if (f"{first} {one}", f"{second} {other}") not in UNHEARD
+]  # fmt: skip
+
+
+def slow_pair(everywhere: str = "", *, is_up: bool = True, spare: str = "b") -> World:
+    """Return a cluster in which web requires db; ``everywhere`` names the one that has Instances=all."""
+    specs = on("db", *dict.fromkeys(("b", spare)), prefer="b:100"), on("web", "c", requires="db", after="db")
+    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    world.run(SEC)
+    if is_up:
+        systemctl(world, "c", "start", "web")
+        world.run(SEC)
+    for name in HOMES:
+        behave(world, name, start_usec=SLOW_USEC, stop_usec=SLOW_USEC)
+    return world
+
+
+def say(world: World, command: str) -> Call:
+    program, verb, name = command.split()
+    if program == "systemctl":
+        return world.systemctl(HOMES[name], verb, u(name))
+    request = StartUnits if verb == "start" else StopUnits
+    return world.synodctl("a", request(unit=u(name), is_waiting=False))
+
+
+@pytest.mark.parametrize("everywhere", ["", *HOMES])
+@pytest.mark.parametrize("later_usec", MOMENTS)
+def test_the_later_word_counts(everywhere: str, later_usec: int) -> None:
+    wrong = []
+    for first, second in PAIRS:
+        world = slow_pair(everywhere, is_up=not first.startswith(AT_REST))
+        say(world, first)
+        world.run(later_usec)
+        call = say(world, second)
+        world.run(5 * SLOW_USEC)
+        _, verb, name = second.split()
+        if (call.status, where(world, name)) != (0, "" if verb == "stop" else HOMES[name]):
+            wrong.append((first, second, call.answer))
+    assert not wrong
+
+
+@pytest.mark.parametrize("everywhere", ["", "db"])
+@pytest.mark.parametrize(
+    ("first", "second", "place"),
+    [
+        ("systemctl stop db", "synodctl start web", "b"),
+        ("synodctl stop db", "systemctl start db", "b"),
+        ("systemctl restart db", "synodctl stop db", ""),
+    ],
+)
+def test_also_when_an_agent_dies_in_between(everywhere: str, first: str, second: str, place: str) -> None:
+    world = slow_pair(everywhere)
+    say(world, first)
+    world.run(100 * MSEC)
+    world["b"].kill_agent()
+    if second.startswith("systemctl"):  # else the word comes while there is no agent
+        world.run(600 * MSEC)
+    say(world, second)
+    world.run(10 * SLOW_USEC)
+    assert where(world, "db") == place
+
+
+@pytest.mark.parametrize("is_agent_first", [True, False])
+@pytest.mark.parametrize("first", ["synodctl start db", "systemctl restart db"])
+def test_a_stop_of_what_has_no_hold_outlives_its_agent(first: str, *, is_agent_first: bool) -> None:
+    world = slow_pair(is_up=False)
+    if "restart" in first:
+        systemctl(world, "b", "start", "db")
+    say(world, first)
+    world.run(SLOW_USEC // 2)
+    if is_agent_first:
+        world["b"].is_agent_wanted = False
+        world["b"].kill_agent()
+        systemctl(world, "b", "stop", "db")
+        world["b"].is_agent_wanted = True
+        world["b"].start_agent()
+    else:
+        say(world, "systemctl stop db")
+        world.run(100 * MSEC)
+        world["b"].kill_agent()
+    world.run(5 * SLOW_USEC)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("", 1)
+
+
+def test_a_restart_after_a_stop_is_not_overtaken_by_what_is_old_news_to_a_new_agent() -> None:
+    world = slow_pair()
+    say(world, "synodctl stop db")
+    world.run(100 * MSEC)
+    world["b"].kill_agent()
+    restart = world.wait(say(world, "systemctl restart db"))
+    assert (restart.status, where(world, "db")) == (0, "b")
+
+
+def test_a_second_stop_is_a_wish_like_the_first() -> None:
+    world = slow_pair()
+    for verb in ("stop", "start"):
+        systemctl(world, "b", verb, "db")
+    say(world, "systemctl stop db")
+    world.run(100 * MSEC)
+    assert row(world, "db").desired is Desired.STOPPED
+
+
+@pytest.mark.parametrize("later_usec", MOMENTS)
+@pytest.mark.parametrize("is_move_first", [True, False])
+def test_a_restart_does_not_hold_up_a_move(later_usec: int, *, is_move_first: bool) -> None:
+    world = slow_pair(spare="a")
+    calls = []
+    for is_move in (is_move_first, not is_move_first):
+        move = MoveTo(unit=u("db"), node=NodeName("a"))
+        calls.append(world.synodctl("a", move) if is_move else say(world, "systemctl restart db"))
+        world.run(later_usec)
+    world.run(5 * SLOW_USEC)
+    assert (where(world, "db"), where(world, "web")) == ("a", "c")
+    assert [call.status for call in calls] == [0, 0]
