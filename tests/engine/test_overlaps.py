@@ -139,3 +139,14 @@ def test_a_restart_does_not_hold_up_a_move(later_usec: int, *, is_move_first: bo
     world.run(5 * SLOW_USEC)
     assert (where(world, "db"), where(world, "web")) == ("a", "c")
     assert [call.status for call in calls] == [0, 0]
+
+
+def test_a_start_from_elsewhere_ends_when_what_it_is_part_of_is_stopped() -> None:
+    world = cluster(on("db", "b"), on("web", "c", part_of="db", after="db"))
+    behave(world, "web", start_usec=SLOW_USEC)
+    systemctl(world, "b", "start", "db")
+    start = world.systemctl("a", "start", u("web"))
+    world.run(SLOW_USEC // 2)
+    say(world, "systemctl stop db")
+    world.run(2 * SLOW_USEC)
+    assert (start.status, where(world, "web")) == (1, "")

@@ -276,7 +276,7 @@ class Judge:
                 Prospect.HOPELESS, f"{unit} needs {lacking} to run already (Requisite=), and it does not"
             )
         if with_it is not None:
-            return Verdict(Prospect.WAITING, f"{unit} went down with {with_it}, and comes back with it")
+            return Verdict(Prospect.HOPELESS, f"{unit} went down with {with_it}, and comes back with it")
         rival = self._rival(unit)
         if rival is not None:
             return Verdict(Prospect.WAITING, f"{unit} conflicts with {rival}, {self._left_of(rival)}")
