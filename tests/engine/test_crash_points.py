@@ -206,15 +206,11 @@ def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -
     assert where(world, "db") == "a"
 
 
-def test_a_start_that_waits_for_a_rival_to_go_outlives_its_agent() -> None:
+def test_a_start_that_waits_for_a_rival_to_go_outlives_its_agent(monkeypatch: pytest.MonkeyPatch) -> None:
     world = running(on("db", "b"), on("web", "c", instances=None, conflicts="db"), names="db")
     behave(world, "db", stop_usec=SEC)
-    world["c"].is_agent_wanted = False
-    world["c"].kill_agent()
-    start = world.systemctl("c", "start", u("web"))
-    world["c"].is_agent_wanted = True
-    world["c"].start_agent()
-    world.wait(start)
+    kill_after(world, 1, monkeypatch, "c")
+    start = world.wait(world.systemctl("c", "start", u("web")))
     assert (start.status, where(world, "db"), where(world, "web")) == (0, "", "c")
 
 
@@ -233,14 +229,12 @@ def test_a_start_long_after_one_that_had_lost_its_agent_is_a_wish_of_its_own() -
     world = with_slow_db()
     world.systemctl("c", "start", u("web"))
     world.run(500 * MSEC)
-    world["c"].is_agent_wanted = False
-    world["c"].kill_agent()
-    world.synodctl("a", StopUnits(unit=u("db"), is_waiting=False))
+    world["c"].stop_agent()
+    world.run(100 * MSEC)
+    world.synodctl("a", StopUnits(unit=u("web"), is_waiting=False))
     world.run(200 * SEC)
-    start = world.systemctl("c", "start", u("web"))
-    world["c"].is_agent_wanted = True
-    world["c"].start_agent_later(MSEC)
-    assert world.wait(start).status == 0
+    assert (world["c"].agent, world["c"].boots) == (None, 1)
+    assert systemctl(world, "c", "start", "web").status == 0
 
 
 def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment() -> None:

@@ -109,6 +109,17 @@ def test_a_stop_of_what_has_no_hold_outlives_its_agent(first: str, *, is_agent_f
     assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("", 1)
 
 
+def test_a_stop_of_the_cluster_s_own_is_no_end_for_the_next_agent() -> None:
+    world = slow_pair()
+    say(world, "synodctl stop web")
+    world.run(100 * MSEC)
+    say(world, "synodctl start web")
+    world.run(100 * MSEC)
+    world["c"].kill_agent()
+    world.run(5 * SLOW_USEC)
+    assert where(world, "web") == "c"
+
+
 def test_a_restart_after_a_stop_is_not_overtaken_by_what_is_old_news_to_a_new_agent() -> None:
     world = slow_pair()
     say(world, "synodctl stop db")
