@@ -14,7 +14,7 @@ HOST_PACKAGES := \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
-.PHONY: help demo check check-fast soak deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases clean
+.PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases clean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -40,6 +40,13 @@ FROM := 0
 soak: setup ## storms of 100,000 seeds in the simulator (two hours); stops at the first that breaks an invariant
 	@PYTHONPATH=src $(VENV)/bin/python -B tools/soak.py --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
 		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
+
+# make soak-scenarios SALTS=1 FROM=17 plays the salt 17 again, as SYNOD_SALT=17 does for one test.
+SALTS := 20
+soak-scenarios: setup ## the engine's scenarios with SALTS other timings (3 minutes each, on every processor)
+	@seq $(FROM) $$(($(FROM) + $(SALTS) - 1)) | xargs -P $$(nproc) -I SALT sh -c \
+		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/engine >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
+		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
 
 deb: host ## build/synod_*_all.deb; rebuilt only when a source has changed
 	@packaging/build-deb $(BUILD)

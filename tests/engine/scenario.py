@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Words in which the scenarios of this folder are written."""
 
+import os
 from collections.abc import Callable
+
+import pytest
 
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
@@ -111,6 +114,13 @@ def becomes(world: World, condition: Callable[[], bool], what: str, usec: int = 
     world.run_until(condition, what, usec)
     world.run(SEC)
     assert condition(), f"{what}: it did not last"
+
+
+def premise(is_given: object, what: str) -> None:
+    """Insist on what a scenario is about; with another timing (SYNOD_SALT=) it may not come about."""
+    if not is_given and os.environ.get("SYNOD_SALT"):
+        pytest.skip(f"not with this salt: {what}")
+    assert is_given, what
 
 
 def said(machine: Machine, message: MessageId, name: str | None = None) -> list[str]:

@@ -12,6 +12,7 @@ from scenario import (
     gate_text,
     node_of,
     on,
+    premise,
     row,
     synodctl,
     systemctl,
@@ -490,6 +491,7 @@ def test_a_start_is_called_off_while_it_waits_for_its_turn(later_usec: int) -> N
     world.run(later_usec)
     world.systemctl("b", "start", u("db"))
     world.run(SEC)
+    premise(not start.is_done, "db was asked for before web began")
     systemctl(world, "b", "cancel", "web")
     world.run(5 * SEC)
     assert start.status == 1

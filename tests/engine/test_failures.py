@@ -13,6 +13,7 @@ from scenario import (
     gate_text,
     node_of,
     on,
+    premise,
     row,
     said,
     spec,
@@ -685,6 +686,6 @@ def test_an_agent_that_reads_an_old_log_leaves_the_fuse_alone() -> None:
     world.run_until(lambda: world["b"].agent is not None, "its agent is back")
     agent = world["b"].agent
     assert agent is not None
-    assert agent.node.desk.is_fenceable, "the test tests nothing"
+    premise(agent.node.desk.is_fenceable, "its log still names the device")
     world.run(SEC)
     assert world["b"].services.show(FUSE).active == "active"
