@@ -17,7 +17,7 @@ from synod.engine.course import inherited
 from synod.engine.effects import Effect, FeedFuse, Send
 from synod.engine.events import Event
 from synod.engine.requests import Drain, MoveTo, StartUnits, StopUnits
-from synod.model.command import Ending, Release
+from synod.model.command import Desired, Ending, Release
 from synod.model.memo import Memo
 from synod.model.spec import UnitSpec
 from synod.sim.machine import Machine
@@ -251,6 +251,20 @@ def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment()
     world.run(5 * SEC)
     assert (where(world, "db"), world["c"].services.runs(u("web"))) == ("b", 0)
     assert not row(world, "web").is_wanted
+
+
+def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_called_off_by_the_next_agent() -> None:
+    """Seed 60."""
+    world = with_slow_db()
+    start, specs = world.systemctl("c", "start", u("web")), dict(world["c"].specs)
+    world.run(100 * MSEC)
+    world["c"].reload({u("db"): specs[u("db")]})
+    world.run(100 * MSEC)
+    assert start.is_done
+    world["c"].reload(specs)
+    world["c"].kill_agent()
+    world.run(5 * SEC)
+    assert row(world, "web").desired is Desired.STARTED
 
 
 def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:

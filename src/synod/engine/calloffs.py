@@ -47,7 +47,7 @@ class CallOffs:
         if not isinstance(one.request, Place) or one.revision == 0 or seen.is_unclear:
             return False
         one.has_job = one.has_job or bool(seen.job)
-        if self._has_other_cause(one.unit) or self._keeper.is_open(one.unit):
+        if self.has_other_cause(one.unit) or self._keeper.is_open(one.unit):
             one.has_job = False  # whatever has ended it was no word of anybody
         if not one.has_job or not seen.is_gone:
             one.is_read = False
@@ -56,7 +56,8 @@ class CallOffs:
             desk.doubt(one.unit)
         return one.is_read and not desk.is_in_doubt(one.unit)
 
-    def _has_other_cause(self, unit: UnitName) -> bool:
+    def has_other_cause(self, unit: UnitName) -> bool:
+        """Whether a start that ends now does so by nobody's word."""
         desk = self._desk
         is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit)
         is_going = desk.is_stopping or desk.is_leaving or desk.yields(unit) or not desk.is_settled
@@ -69,7 +70,7 @@ class CallOffs:
 
     def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
         """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
-        is_off = self._desk.seen(unit).is_gone and not self._has_other_cause(unit)
+        is_off = self._desk.seen(unit).is_gone and not self.has_other_cause(unit)
         if is_off and self._is_own_wish(unit, revision):
             self._proposals.put(self._denial(unit), lambda _: done(unit))
         else:

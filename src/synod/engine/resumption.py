@@ -42,10 +42,13 @@ class Resumption:
 
     def note(self, one: Waiting) -> None:
         """Bring the memo of a gate that waits up to date."""
-        if isinstance(one.request, Place) and self._desk.is_settled:
-            revision = one.revision if one.is_committed else self._desk.row(one.unit).revision + 1
-            memo = Memo(revision=revision, is_said=one.is_committed, until=one.deadline)
-            self._memos.leave(gate_of(one.unit), memo)
+        if not isinstance(one.request, Place) or not self._desk.is_settled:
+            return
+        has_job = bool(self._desk.seen(one.unit).job)
+        one.is_left = not has_job and (one.is_left or self._call_offs.has_other_cause(one.unit))
+        revision = one.revision if one.is_committed else self._desk.row(one.unit).revision + 1
+        memo = Memo(revision=revision, is_said=one.is_committed, until=one.deadline)
+        self._memos.leave(gate_of(one.unit), BLANK if one.is_left else memo)
 
     def forget(self, one: Waiting) -> None:
         """Note that a client waits no more."""

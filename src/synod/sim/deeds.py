@@ -228,6 +228,8 @@ def _forget(world: World, machine: Machine, deed: Deed) -> None:
     specs = dict(machine.specs)
     if specs.pop(deed.unit, None) is None:
         specs[deed.unit] = world.specs[deed.unit]
+    elif machine.services.job_of(deed.unit) and (machine.agent is None or machine.agent.is_frozen):
+        world.grants.words.cut_short[deed.unit] = None
     machine.reload(specs)
 
 

@@ -12,6 +12,10 @@ class Words:
     def __init__(self) -> None:
         self.stopped: dict[UnitName, None] = {}
         """Units that somebody has typed a stop of."""
+        self.cut_short: dict[UnitName, None] = {}
+        """Units that lost their annotation while a start waited, and no agent looked on: if it is back
+        before one does, nobody can tell that start from one that was cancelled.
+        """
         self._newest: dict[UnitName, int] = {}
         """The entry with the last word on each unit."""
         self._wished: dict[UnitName, None] = {}
@@ -31,7 +35,8 @@ class Words:
                 f"wish: what was said of {command.unit} at {command.revision} overrides the word of {newest}"
             )
         is_word = command.desired is Desired.STOPPED and not command.only_if_unneeded
-        if is_word and command.unit not in self.stopped:
+        is_excused = command.is_called_off and command.unit in self.cut_short
+        if is_word and not is_excused and command.unit not in self.stopped:
             raise ViolationError(f"wish: nobody asked for a stop of {command.unit}")
         self._newest |= dict.fromkeys(said, index)
         self._wished |= dict.fromkeys(said)
