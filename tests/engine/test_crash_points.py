@@ -225,6 +225,21 @@ def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
     assert start.status == 1
 
 
+def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_wish() -> None:
+    """Seed 2955."""
+    world = running(on("db", "b"), on("web", "c", after="db", wants="db", dependency_timeout_usec=2 * SEC),
+                    names="")  # fmt: skip
+    behave(world, "db", start_usec=4 * SEC)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(100 * MSEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world["c"].kill_agent()
+    assert world.wait(start).status == 1
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert where(world, "web") == "c"
+
+
 def test_a_start_long_after_one_that_had_lost_its_agent_is_a_wish_of_its_own() -> None:
     world = with_slow_db()
     world.systemctl("c", "start", u("web"))

@@ -51,9 +51,13 @@ class Resumption:
         self._memos.leave(gate_of(one.unit), BLANK if one.is_left else memo)
 
     def forget(self, one: Waiting) -> None:
-        """Note that a client waits no more."""
-        if isinstance(one.request, Place) and one.unit not in self._found:
-            self._memos.leave(gate_of(one.unit), BLANK)
+        """Note that a client waits no more; if it has run out of time, its wish stays."""
+        if not isinstance(one.request, Place):
+            return
+        self._memos.leave(gate_of(one.unit), BLANK)
+        if one.unit in self._found:
+            self._found.remove(one.unit)
+            self._let_go(one.unit)
 
     def resume(self, one: Waiting) -> bool:
         """Give a gate that asks again its wish and the time that it has left; return whether it is one."""
