@@ -54,6 +54,16 @@ def test_of_two_commands_that_overlap_the_later_one_counts(cluster: Cluster) -> 
         cluster.wait(lambda: not cluster.show("slow.service")["placed_on"], "the grant is given back")
 
 
+def test_a_restart_does_not_hold_up_a_move(cluster: Cluster) -> None:
+    with cluster.units({"slow.service": f"[X-Synod]\nPrefer=node1:100\n{SERVICE}ExecStop=/bin/sleep 1.5\n"}):
+        cluster.ok("node1", "systemctl", "start", "slow.service")
+        restart = cluster.begin("node1", "systemctl", "restart", "slow.service")
+        cluster.wait(lambda: cluster.active("slow.service") == [], "it is in the first half of the restart")
+        assert cluster.ask("node2", "move", unit="slow.service", node="node2")[0] == 0
+        assert cluster.finish(restart) == (0, "")
+        assert cluster.active("slow.service") == ["node2"]
+
+
 def test_a_ticket_starts_and_stops_its_units(cluster: Cluster) -> None:
     with cluster.units({"site.service": f"[X-Synod]\nTicket=north\n{SERVICE}"}):
         assert cluster.systemctl("node1", "start", "site.service") == 1
