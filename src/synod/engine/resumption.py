@@ -45,14 +45,10 @@ class Resumption:
         if not isinstance(one.request, Place) or not self._desk.is_settled:
             return
         has_job = bool(self._desk.seen(one.unit).job)
-        one.is_left = (one.is_left and not has_job) or self._call_offs.has_other_cause(one.unit)
-        if one.is_committed:  # without an entry there is nothing to take back
-            memo = Memo(revision=0 if one.is_left else one.revision, is_said=True, until=one.deadline)
-        elif one.is_left:
-            memo = BLANK
-        else:
-            memo = Memo(revision=self._desk.row(one.unit).revision + 1, until=one.deadline)
-        self._memos.leave(gate_of(one.unit), memo)
+        one.is_left = not has_job and (one.is_left or self._call_offs.has_other_cause(one.unit))
+        revision = one.revision if one.is_committed else self._desk.row(one.unit).revision + 1
+        memo = Memo(revision=revision, is_said=one.is_committed, until=one.deadline)
+        self._memos.leave(gate_of(one.unit), BLANK if one.is_left else memo)
 
     def forget(self, one: Waiting) -> None:
         """Note that a client waits no more; if it has run out of time, its wish stays."""

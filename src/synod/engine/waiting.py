@@ -43,7 +43,7 @@ class Waiting:
     has_job: bool = False
     """Whether PID 1 has shown the start that a gate belongs to."""
     is_left: bool = False
-    """Whether that start ends, or has ended, by nobody's word, which the next agent could not tell."""
+    """Whether that start has ended by nobody's word, which the next agent could not tell."""
     is_read: bool = False
     """Whether PID 1 has been asked if that start is really gone."""
     is_dropped: bool = False
