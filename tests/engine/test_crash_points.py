@@ -61,6 +61,14 @@ def with_slow_db(*, failures: int = 0) -> World:
     return world
 
 
+def impatient(timeout_usec: int, *, start_usec: int) -> World:
+    """Return a cluster in which db takes longer than the gate of web waits."""
+    web = on("web", "c", after="db", wants="db", dependency_timeout_usec=timeout_usec)
+    world = running(on("db", "b"), web, names="")
+    behave(world, "db", start_usec=start_usec)
+    return world
+
+
 def in_a_start(world: World, node: str, verb: str, name: str) -> None:
     """Start web, and say something else while it waits."""
     world.systemctl("c", "start", u("web"))
@@ -215,9 +223,7 @@ def test_a_start_that_waits_for_a_rival_to_go_outlives_its_agent(monkeypatch: py
 
 
 def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
-    world = running(on("db", "b"), on("web", "c", after="db", wants="db", dependency_timeout_usec=5 * SEC),
-                    names="")  # fmt: skip
-    behave(world, "db", start_usec=20 * SEC)
+    world = impatient(5 * SEC, start_usec=20 * SEC)
     start = world.systemctl("c", "start", u("web"))
     world.run(4 * SEC)
     world["c"].kill_agent()
@@ -227,9 +233,7 @@ def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
 
 def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_wish() -> None:
     """Seed 2955."""
-    world = running(on("db", "b"), on("web", "c", after="db", wants="db", dependency_timeout_usec=2 * SEC),
-                    names="")  # fmt: skip
-    behave(world, "db", start_usec=4 * SEC)
+    world = impatient(2 * SEC, start_usec=4 * SEC)
     start = world.systemctl("c", "start", u("web"))
     world.run(100 * MSEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
