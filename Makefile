@@ -43,7 +43,7 @@ soak: setup ## storms of 100,000 seeds in the simulator (two hours); stops at th
 
 # make soak-scenarios SALTS=1 FROM=17 plays the salt 17 again, as SYNOD_SALT=17 does for one test.
 SALTS := 20
-soak-scenarios: setup ## the engine's scenarios with SALTS other timings (3 minutes each, on every processor)
+soak-scenarios: setup ## the engine's scenarios with SALTS other timings (5 minutes each, one on every processor)
 	@seq $(FROM) $$(($(FROM) + $(SALTS) - 1)) | xargs -P $$(nproc) -I SALT sh -c \
 		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/engine >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'

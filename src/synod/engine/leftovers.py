@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Awaits that outlive the start which brought them along, when that was the cluster's own, or its agent.
+"""Awaits that are no wish: those of a start of the cluster's own, or of one told to an earlier agent.
 
 PID 1 ends no job because the one that pulled it in is over. Such an await asks when nothing here is being
 started any more; taken for somebody's wish, it would start a provider that an administrator has stopped.
