@@ -286,6 +286,20 @@ def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_called_off_by_
     assert row(world, "web").desired is Desired.STARTED
 
 
+def test_a_start_that_its_provider_has_cancelled_is_not_called_off_by_the_next_agent() -> None:
+    """Seed 17381: the agent dies before it has heard what its own stop of a mirror has done."""
+    web = on("web", "c", requires="db slow", after="db slow")
+    world = running(on("db", "b"), on("slow", "a"), web, on("other", "c", requires="db"), names="other")
+    behave(world, "slow", start_usec=3 * SEC)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(100 * MSEC)
+    world.systemctl("b", "restart", u("db"))
+    world.run_until(lambda: start.is_done, "the stop of the mirror cancels the start")
+    world["c"].kill_agent()
+    world.run(6 * SEC)
+    assert where(world, "web") == "c"
+
+
 def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=None))
     world["c"].enabled = [u("web")]

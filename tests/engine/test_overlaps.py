@@ -161,3 +161,21 @@ def test_a_start_from_elsewhere_ends_when_what_it_is_part_of_is_stopped() -> Non
     say(world, "systemctl stop db")
     world.run(2 * SLOW_USEC)
     assert (start.status, where(world, "web")) == (1, "")
+
+
+@pytest.mark.parametrize("has_agent", [True, False])
+@pytest.mark.parametrize("stopped", ["db", "web db"])
+def test_a_start_right_after_its_provider_has_stopped_can_be_stopped(stopped: str, has_agent: bool) -> None:
+    """What the provider has taken along was down before this start was made."""
+    world = slow_pair()
+    for name in HOMES:
+        behave(world, name, stop_usec=MSEC)
+    for name in stopped.split():
+        systemctl(world, HOMES[name], "stop", name)
+    start = say(world, "systemctl start web")
+    world.run(300 * MSEC)
+    if not has_agent:
+        world["c"].kill_agent()
+    say(world, "systemctl stop web")
+    world.run(5 * SLOW_USEC)
+    assert (start.status, where(world, "db"), where(world, "web")) == (1, "b", "")

@@ -19,6 +19,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import Extend, Reply
 from synod.engine.fall import earlier, falling
+from synod.engine.felling import Felling
 from synod.engine.messages import Barrier, BarrierDone
 from synod.engine.readiness import Readiness
 from synod.ledger.core import LogCore
@@ -76,8 +77,7 @@ class Barriers:
         self._served: dict[tuple[NodeName, UnitName], _Served] = {}
         self.paused: dict[UnitName, UnitName] = {}
         """Units that went or go down, and because of whom; they come back with it (safety rule 6.4)."""
-        self.felled: dict[UnitName, Usec] = {}
-        """Providers whose targets this node has taken down, and when: starts that wait go with them."""
+        self.felling: Final = Felling(desk)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
         """Restarts that the restart of another unit asks for, which is named second."""
 
@@ -266,8 +266,7 @@ class Barriers:
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
-                served.jobs[desk.run("stop", target.unit)] = None
-                self.felled[message.unit] = desk.now
+                served.jobs[self.felling.stop(message.unit, target.unit)] = None
         for name in falling(self._desk, message.unit):
             if desk.seen(name).is_still and not desk.may_be_starting(name):
                 continue  # it is down, or waits at its closed gate
@@ -282,6 +281,7 @@ class Barriers:
 
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
+        self.felling.job_done(job)
         if job in self._restarts:
             self._desk.touch(self._restarts.pop(job)[:1])
         for served in list(self._served.values()):

@@ -4,12 +4,13 @@
 from collections.abc import Callable
 
 from synod.base.ids import UnitName
+from synod.base.usec import Usec
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
 from synod.engine.proposals import Proposals
 from synod.engine.requests import Place
 from synod.engine.verdict import Judge
-from synod.engine.waiting import Waiting
+from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Wish
 
 
@@ -47,7 +48,7 @@ class CallOffs:
         if not isinstance(one.request, Place) or one.revision == 0 or seen.is_unclear:
             return False
         one.has_job = one.has_job or bool(seen.job)
-        if self.has_other_cause(one.unit) or self._keeper.is_open(one.unit):
+        if self.has_other_cause(one.unit, one.asked_at) or self._keeper.is_open(one.unit):
             one.has_job = False  # whatever has ended it was no word of anybody
         if not one.has_job or not seen.is_gone:
             one.is_read = False
@@ -56,10 +57,10 @@ class CallOffs:
             desk.doubt(one.unit)
         return one.is_read and not desk.is_in_doubt(one.unit)
 
-    def has_other_cause(self, unit: UnitName) -> bool:
-        """Whether a start that ends now does so by nobody's word."""
+    def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
+        """Whether a start that was there at ``since``, and ends now, does so by nobody's word."""
         desk = self._desk
-        is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit)
+        is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit, since=since)
         is_going = desk.is_stopping or desk.is_leaving or desk.yields(unit) or not desk.is_settled
         return is_ours or is_going or unit not in desk.specs
 

@@ -107,7 +107,7 @@ class Clients:
         if isinstance(request, Place) and self._is_moot(request):
             return self._dismiss(client, request)
         patience = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
-        one = Waiting(client, request, Usec(self._desk.now + patience))
+        one = Waiting(client, request, self._desk.now, Usec(self._desk.now + patience))
         one.news_until, one.tell_at = self.grace.until(request.unit), Usec(self._desk.now + STATUS_USEC)
         self._waiting[client] = one
         if isinstance(request, Want):

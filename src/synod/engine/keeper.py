@@ -62,6 +62,8 @@ class Keeper:
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
+        self.undecided: dict[UnitName, None] = {}
+        """Starts that waited when the last agent ended, and may have been called off since."""
 
     def look(self, unit: UnitName) -> None:
         """Bring one unit of this node nearer to what is wanted."""
@@ -183,6 +185,10 @@ class Keeper:
         is_going = self._desk.is_leaving or self._desk.is_stopping
         return grant.is_revoked or row.desired is not Desired.STARTED or is_going
 
+    def _awaits_word(self, unit: UnitName) -> bool:
+        """Whether somebody may have stopped a unit here, and the log does not know of it."""
+        return unit in self.only_here or unit in self.undecided
+
     def _start(self, unit: UnitName, grant: Grant, course: Course) -> None:
         course.is_unsure = self._desk.seen(hold_of(unit)).is_up or self._desk.seen(unit).has_failed
         self._remember(unit)  # before the gate opens
@@ -190,7 +196,7 @@ class Keeper:
         if unit not in self._desk.gates:
             return
         self._barriers.paused.pop(unit, None)
-        if unit in self.only_here:
+        if self._awaits_word(unit):
             return
         course.was_tried, course.was_shut, course.is_overdue = True, False, False
         course.job = self._desk.run("start", unit)
@@ -257,11 +263,11 @@ class Keeper:
 
     def _ended(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
-        if unit not in self.only_here:
+        if not self._awaits_word(unit):
             self._conclude(unit, course, seen)
             self._remember(unit)  # first: behind a closed gate the next agent would start it again
         self._gates.close(unit)
-        if unit in self.only_here or course.ending is None:
+        if self._awaits_word(unit) or course.ending is None:
             return
         has_failed = course.ending.ending is Ending.FAILED
         if has_failed and self._desk.row(unit).ends_when_failed and self._desk.seen(hold_of(unit)).is_up:

@@ -174,11 +174,9 @@ class Mirrors:
         return provider in self._files
 
     def _run(self, verb: str, provider: UnitName, unit: UnitName) -> None:
-        job = self._desk.run(verb, unit)
+        job = self._barriers.felling.stop(provider, unit) if verb == "stop" else self._desk.run(verb, unit)
         self._jobs[job] = provider
         self._busy[provider] = None
-        if verb == "stop":
-            self._barriers.felled[provider] = self._desk.now
         if verb == "stop" and unit == bound_of(provider):
             self._unbinding[job] = unit
 

@@ -33,7 +33,7 @@ class Resumption:
         self._found = [subject_of(name) for name in waited if name == gate_of(subject_of(name))]
         self._said: dict[UnitName, int] = {}
         """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
-        keeper.only_here.update(dict.fromkeys(self._found, 0))  # it may have been called off
+        keeper.undecided.update(dict.fromkeys(self._found))
 
     @property
     def is_pending(self) -> bool:
@@ -44,11 +44,15 @@ class Resumption:
         """Bring the memo of a gate that waits up to date."""
         if not isinstance(one.request, Place) or not self._desk.is_settled:
             return
-        has_job = bool(self._desk.seen(one.unit).job)
-        one.is_left = not has_job and (one.is_left or self._call_offs.has_other_cause(one.unit))
-        revision = one.revision if one.is_committed else self._desk.row(one.unit).revision + 1
-        memo = Memo(revision=revision, is_said=one.is_committed, until=one.deadline)
-        self._memos.leave(gate_of(one.unit), BLANK if one.is_left else memo)
+        has_ended = one.is_left and not self._desk.seen(one.unit).job
+        one.is_left = has_ended or self._call_offs.has_other_cause(one.unit, one.asked_at)
+        if one.is_committed:  # without an entry there is nothing to take back
+            memo = Memo(revision=0 if one.is_left else one.revision, is_said=True, until=one.deadline)
+        elif one.is_left:
+            memo = BLANK
+        else:
+            memo = Memo(revision=self._desk.row(one.unit).revision + 1, until=one.deadline)
+        self._memos.leave(gate_of(one.unit), memo)
 
     def forget(self, one: Waiting) -> None:
         """Note that a client waits no more; if it has run out of time, its wish stays."""
@@ -89,5 +93,5 @@ class Resumption:
         self._let_go(unit)
 
     def _let_go(self, unit: UnitName) -> None:
-        self._keeper.only_here.pop(unit, None)
+        self._keeper.undecided.pop(unit, None)
         self._desk.touch([unit])

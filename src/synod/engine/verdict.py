@@ -10,12 +10,13 @@ from enum import Enum, auto
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import NO_UNIT, Desk
 from synod.engine.fall import ground
 from synod.engine.places import Places
 from synod.engine.readiness import Readiness
+from synod.engine.waiting import NEVER
 from synod.model.command import Desired, NodeState
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
@@ -23,9 +24,6 @@ from synod.model.turns import turn_holder
 from synod.model.unit import bound_of, mirror_of
 from synod.model.wishes import holder
 from synod.planner.constraints import awaited, stands_in_the_way
-
-NEWS_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""How long after a target's stop PID 1 may tell of the starts that it has called off with it."""
 
 
 class Prospect(Enum):
@@ -402,13 +400,13 @@ class Judge:
         """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
         spec = self._desk.spec(unit)
         is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
-        return is_bound or self.is_taken_along(unit, is_running=True)
+        return is_bound or unit in self._barriers.paused or self.is_taken_along(unit, is_running=True)
 
-    def is_taken_along(self, unit: UnitName, *, is_running: bool = False) -> bool:
-        """Whether a provider that goes down takes the unit along, or the unit's start."""
+    def is_taken_along(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
+        """Whether a provider that goes down takes the unit along, or a start that was there at ``since``."""
         spec = self._desk.spec(unit)
-        if unit in self._barriers.paused or spec is None:
-            return unit in self._barriers.paused
+        if spec is None:
+            return False
         if self.is_held(unit):
             return True
         needed = spec.needed
@@ -416,8 +414,7 @@ class Judge:
             return True
         # Of a start that was called off there may be news when the provider is back; a stop asks at once.
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
-        felled = [self._barriers.felled[name] for name in late if name in self._barriers.felled]
-        if felled and max(felled) + NEWS_USEC > self._desk.now:
+        if self._barriers.felling.may_tell(late, since):
             return True
         ending = self._desk.ending  # an earlier agent may have begun this
         return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)

@@ -17,6 +17,7 @@ class Waiting:
 
     client: int
     request: Place | Want | StartUnits | StopUnits
+    asked_at: Usec
     deadline: Usec
     is_early: bool = False
     """Whether it has asked before this agent knew what the one before it had been asked."""
@@ -43,7 +44,7 @@ class Waiting:
     has_job: bool = False
     """Whether PID 1 has shown the start that a gate belongs to."""
     is_left: bool = False
-    """Whether that start has ended by nobody's word, which the next agent could not tell."""
+    """Whether that start ends, or has ended, by nobody's word, which the next agent could not tell."""
     is_read: bool = False
     """Whether PID 1 has been asked if that start is really gone."""
     is_dropped: bool = False

@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""This node's own stops of mirrors and bound targets, and what they may have taken along.
+
+PID 1 carries such a stop to all that needs the target, and cancels the starts that wait for it. It does not
+say why a job came or went: only the time tells that from an administrator's word (safety rule 6.2).
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.desk import Desk
+
+NEWS_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long after a target's stop PID 1 may tell of the starts that it has called off with it."""
+
+
+class Felling:
+    """When the targets of each provider were last stopped here."""
+
+    def __init__(self, desk: Desk) -> None:
+        self._desk = desk
+        self._jobs: dict[int, UnitName] = {}
+        self._begun: dict[UnitName, Usec] = {}
+        self._ended: dict[UnitName, Usec] = {}
+
+    def stop(self, provider: UnitName, target: UnitName) -> int:
+        """Ask for a stop job of a provider's target, and return its number."""
+        job = self._desk.run("stop", target)
+        self._jobs[job], self._begun[provider] = provider, self._desk.now
+        return job
+
+    def job_done(self, job: int) -> None:
+        """Note that a job ended, whoever asked for it."""
+        if job in self._jobs:
+            self._ended[self._jobs.pop(job)] = self._desk.now
+
+    def may_tell(self, providers: Iterable[UnitName], since: Usec) -> bool:
+        """Whether news may still come of what a stop has done that was not over before ``since``."""
+        long_ago = self._desk.now - NEWS_USEC
+        lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)
+        return any(name in self._jobs.values() or self._ended[name] >= since for name in lately)
