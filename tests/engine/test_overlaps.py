@@ -179,3 +179,27 @@ def test_a_start_right_after_its_provider_has_stopped_can_be_stopped(stopped: st
     say(world, "systemctl stop web")
     world.run(5 * SLOW_USEC)
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "b", "")
+
+
+def wanting_pair(everywhere: str) -> World:
+    specs = on("db", "b"), on("web", "c", wants="db", after="db")
+    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    behave(world, "web", stop_usec=SLOW_USEC)
+    behave(world, "db", stop_usec=2 * SLOW_USEC)
+    return world
+
+
+@pytest.mark.parametrize("everywhere", ["", *HOMES])
+@pytest.mark.parametrize("stop", ["systemctl stop db", "synodctl stop db"])
+@pytest.mark.parametrize(("is_stop_later", "place"), [(True, ""), (False, "b")])
+def test_a_restart_pulls_in_what_it_wants_when_it_is_typed(
+    everywhere: str, stop: str, is_stop_later: bool, place: str
+) -> None:
+    world, calls = wanting_pair(everywhere), []
+    for command in ("systemctl restart web", stop)[:: 1 if is_stop_later else -1]:
+        calls.append(say(world, command))
+        world.run(SLOW_USEC // 2)
+    world.run(5 * SLOW_USEC)
+    assert ([call.status for call in calls], where(world, "db"), where(world, "web")) == ([0, 0], place, "c")

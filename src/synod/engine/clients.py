@@ -123,6 +123,8 @@ class Clients:
         request, one.is_early = one.request, False
         if self._resumption.resume(one):
             pass
+        elif isinstance(request, Place) and self.leftovers.is_of_restart(request.unit):
+            one.is_committed = True
         elif self._is_of_own_start(request):
             one.is_committed, one.is_optional = True, self._is_optional(request)
         elif isinstance(request, Want):

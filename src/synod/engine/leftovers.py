@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Awaits that are no wish: those of a start of the cluster's own, or of one told to an earlier agent.
+"""Questions that come too late to be a wish: taken for one, they would start what was stopped meanwhile.
 
-PID 1 ends no job because the one that pulled it in is over. Such an await asks when nothing here is being
-started any more; taken for somebody's wish, it would start a provider that an administrator has stopped.
+PID 1 ends no job because the one that pulled it in is over. So the await of a start of the cluster's own, or
+of one told to an earlier agent, may ask when nothing here is being started any more. And the gate of a
+restart asks when the unit is down, long after the command; its awaits have asked at once.
 """
 
 from collections.abc import Container
@@ -10,7 +11,7 @@ from collections.abc import Container
 from synod.base.ids import UnitName
 from synod.engine.desk import Desk
 from synod.engine.mirrors import Mirrors
-from synod.model.unit import bound_of, mirror_of
+from synod.model.unit import RESTART_JOBS, bound_of, mirror_of
 
 
 class Leftovers:
@@ -21,6 +22,7 @@ class Leftovers:
         self._mirrors = mirrors
         self._targets: dict[UnitName, UnitName] = {}
         """The target that waits for the await of each."""
+        self._restarts: dict[UnitName, None] = {}
 
     def start_ended(self, unit: UnitName) -> None:
         """Note the end of a start that this node has asked for, however it went."""
@@ -39,11 +41,22 @@ class Leftovers:
                 self._targets[provider] = (bound_of if provider in spec.binds_to else mirror_of)(provider)
                 self._desk.doubt(self._targets[provider])
 
-    def look(self, provider: UnitName) -> None:
-        """Forget an await that is over, or never began."""
-        target = self._targets.get(provider)
+    def look(self, unit: UnitName) -> None:
+        """Follow the restart of a unit; forget an await for it that is over, or never began."""
+        seen = self._desk.seen(unit)
+        if seen.job in RESTART_JOBS and not seen.is_down:
+            self._restarts[unit] = None
+        elif seen.job not in (*RESTART_JOBS, "start"):
+            self._restarts.pop(unit, None)
+        target = self._targets.get(unit)
         if target is not None and not self._desk.is_in_doubt(target) and not self._desk.seen(target).job:
-            del self._targets[provider]
+            del self._targets[unit]
+
+    def is_of_restart(self, unit: UnitName) -> bool:
+        """Whether the gate that asks now is that of a restart, of a unit that is still to run here."""
+        desk = self._desk
+        may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
+        return unit in self._restarts and may_stay
 
     def take(self, provider: UnitName) -> bool:
         """Return whether the await that asks now is one of them; the next one is not."""
