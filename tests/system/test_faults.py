@@ -109,6 +109,18 @@ def test_a_start_is_stopped_while_its_gate_has_lost_the_agent(cluster: Cluster, 
 
 
 @ONE_RELEASE
+def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> None:
+    with running.drop_in("node1", "db.service", SLOW_START):
+        running.ok("node1", "systemctl", "stop", "db.service")
+        start = running.begin("node2", "systemctl", "start", "web.service")
+        running.wait(lambda: bool(running.show("db.service")["placed_on"]), "the wish is in the log")
+        running.ok("node2", "systemctl", "stop", "web.service")
+        assert running.finish(start)[0] != 0
+        running.wait(lambda: running.active("db.service") == ["node1"], "the provider's start goes on")
+        assert (running.show("web.service")["desired"], running.active("web.service")) == ("stopped", [])
+
+
+@ONE_RELEASE
 def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
         start = cluster.begin("node2", "systemctl", "start", "web.service")

@@ -83,9 +83,16 @@ def test_a_unit_waits_for_its_node_to_reboot(cluster: Cluster) -> None:
 
 
 def test_all_nodes_go_down_and_come_up_at_once(running: Cluster) -> None:
-    power_off(running, *NODES)
-    boot(running, *NODES)
-    running.wait(lambda: running.active("web.service") == ["node2"], "web is back", timeout=30)
+    """With a unit that only comes after db, and is the slowest to stop."""
+    later = f"[X-Synod]\nNodes=node3\nAfter=db.service\n{SERVICE}ExecStop=/bin/sleep 1.5\n"
+    with running.units({"later.service": later}):
+        running.ok("node3", "systemctl", "start", "later.service")
+        power_off(running, *reversed(NODES))
+        boot(running, *NODES)
+        running.wait(lambda: running.active("web.service") == ["node2"], "web is back", timeout=30)
+        stopping = running.last("node1", "db.service", STOPPING)
+        assert running.last("node2", "web.service", STOPPED) <= stopping
+        assert running.last("node3", "later.service", STOPPED) <= stopping
     assert running.active("db.service") == ["node1"]
     assert running.last("node1", "db.service", STARTED) <= running.last("node2", "web.service", STARTED)
 

@@ -20,6 +20,7 @@ from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import Extend, Reply
 from synod.engine.fall import earlier, falling
 from synod.engine.felling import Felling
+from synod.engine.followers import followers, hosts, is_on_its_way_down
 from synod.engine.messages import Barrier, BarrierDone
 from synod.engine.readiness import Readiness
 from synod.ledger.core import LogCore
@@ -45,6 +46,7 @@ class _Own:
     unit: UnitName
     client: int
     begun: Usec
+    followers: list[UnitName]
     is_restart: bool = False
     done: dict[NodeName, None] = field(default_factory=dict)
     missing: list[NodeName] = field(default_factory=list)
@@ -61,6 +63,8 @@ class _Served:
     """The peer's incarnation: with it goes the barrier."""
     barrier: int
     unit: UnitName
+    begun: Usec
+    followers: list[UnitName]
     is_restart: bool = False
     jobs: dict[int, None] = field(default_factory=dict)
 
@@ -114,7 +118,8 @@ class Barriers:
             known.client, known.is_answered, known.is_restart = client, False, is_restart
         else:
             self._count += 1
-            self._own[unit] = _Own(self._count, unit, client, self._desk.now, is_restart)
+            later = followers(self._desk, unit)
+            self._own[unit] = _Own(self._count, unit, client, self._desk.now, later, is_restart)
         grant = self._desk.grant(unit)
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if self._readiness.exported(unit):
@@ -169,6 +174,8 @@ class Barriers:
             if row.spec is not None and not row.spec.is_exclusive:
                 gone = (NodeState.LEFT, NodeState.FENCED)
                 nodes |= dict.fromkeys(node for node in row.reports if state.nodes[node].state not in gone)
+        if not self._desk.yields(own.unit):  # what is left of the lease is not spent on mere order
+            nodes |= dict.fromkeys(hosts(self._desk, self._readiness, own.followers))
         nodes |= {self._desk.me: None}
         return [node for node in nodes if node in state.nodes]
 
@@ -258,9 +265,10 @@ class Barriers:
         if known is not None and known.barrier == message.barrier:
             return self._serve_further(known)  # what ran on after a stop job may be due for the next one
         self._readiness.retract(peer, message.unit)
-        served = _Served(peer, self._boot(peer), message.barrier, message.unit, message.is_restart)
-        self._served[key] = served
-        desk = self._desk
+        desk, later = self._desk, followers(self._desk, message.unit)
+        served = self._served[key] = _Served(
+            peer, self._boot(peer), message.barrier, message.unit, desk.now, later, message.is_restart
+        )
         # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
         for target in map(desk.seen, (bound_of(message.unit), mirror_of(message.unit))):
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
@@ -307,6 +315,8 @@ class Barriers:
         if left:
             self._stop_again(served, left)
             return
+        if self._awaits_followers(served):
+            return
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_earlier(served.unit)
         del self._served[(served.peer, served.unit)]
@@ -315,6 +325,10 @@ class Barriers:
             self.hear_done(desk.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
             desk.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
+
+    def _awaits_followers(self, served: _Served) -> bool:
+        going = (name for name in served.followers if is_on_its_way_down(self._desk, name, served.begun))
+        return any(not self._is_carried(name, served.unit) for name in going)
 
     def _is_carried(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit can do without what goes down: by other instances, or by another provider."""

@@ -46,7 +46,7 @@ class Leftovers:
         seen = self._desk.seen(unit)
         if seen.job in RESTART_JOBS and not seen.is_down:
             self._restarts[unit] = None
-        elif seen.job not in (*RESTART_JOBS, "start"):
+        elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._restarts.pop(unit, None)
         target = self._targets.get(unit)
         if target is not None and not self._desk.is_in_doubt(target) and not self._desk.seen(target).job:

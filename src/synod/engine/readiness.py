@@ -139,6 +139,10 @@ class Readiness:
         """
         return any(name == self._desk.me or name in self._fresh for name in self.holders(unit))
 
+    def is_heard(self, peer: NodeName) -> bool:
+        """Whether a peer has told of its units by a way that is still there, and so can answer a barrier."""
+        return peer in self._fresh
+
     def run_of(self, unit: UnitName) -> Epoch:
         """Return the epoch of the only copy of a unit, by a word that is not old; else EPOCH_NONE.
 
