@@ -21,7 +21,7 @@ _COLOURS: Final = {
     "active": "\x1b[32m", "online": "\x1b[32m", "started": "\x1b[32m",
     "failed": "\x1b[1;31m", "lost": "\x1b[1;31m", "error": "\x1b[1;31m", "no": "\x1b[1;31m",
     "suspect": "\x1b[33m", "leaving": "\x1b[33m", "unmanaged": "\x1b[33m", "drained": "\x1b[33m",
-    "activating": "\x1b[33m", "deactivating": "\x1b[33m", "warning": "\x1b[33m",
+    "activating": "\x1b[33m", "deactivating": "\x1b[33m", "auto-restart": "\x1b[33m", "warning": "\x1b[33m",
 }  # fmt: skip
 _SWITCHED_OFF: Final = ("0", "no", "n", "false", "f", "off")
 _BOLD: Final = "\x1b[1m"

@@ -9,7 +9,7 @@ from synod.engine.desk import EPOCH_NONE
 from synod.model.command import Desired, Release
 from synod.model.memo import Memo
 from synod.model.rows import Row
-from synod.model.unit import RESTART_JOBS, LocalUnit
+from synod.model.unit import MOVING_STATES, RESTART_JOBS, LocalUnit
 
 
 @dataclass(slots=True)
@@ -51,7 +51,7 @@ class Course:
 
     def follow(self, seen: LocalUnit) -> None:
         """Note whether the next agent may take it for an end, if it finds the unit down."""
-        is_moving = seen.active in ("activating", "deactivating")
+        is_moving = seen.active in MOVING_STATES
         is_free = self.was_tried and not self.was_shut and not seen.is_up
         self.has_begun = is_free and (self.has_begun or is_moving)
 

@@ -25,7 +25,7 @@ from synod.model.pieces import first_piece
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
-from synod.model.unit import DOWN_STATES
+from synod.model.unit import AUTO_RESTART, DOWN_STATES
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations of this long are committed together: little is decided from them."""
@@ -190,6 +190,8 @@ class Reporter:
     def _state(self, unit: UnitName) -> str:
         """Return what is told of a unit: it is not down while something is left of it."""
         seen = self._desk.seen(unit)
+        if seen.sub == AUTO_RESTART:
+            return AUTO_RESTART
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
 
     def _is_in_the_way(self, unit: UnitName) -> bool:

@@ -16,12 +16,13 @@ from synod.engine.desk import NO_UNIT, Desk
 from synod.engine.fall import ground
 from synod.engine.places import Places
 from synod.engine.readiness import Readiness
+from synod.engine.rivals import left_of, rival_of
 from synod.engine.waiting import NEVER
 from synod.model.command import Desired, NodeState
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.turns import turn_holder
-from synod.model.unit import bound_of, mirror_of
+from synod.model.unit import AUTO_RESTART, MOVING_STATES, bound_of, mirror_of
 from synod.model.wishes import holder
 from synod.planner.constraints import awaited, stands_in_the_way
 
@@ -70,7 +71,7 @@ class Judge:
             return False
         if self._desk.row(unit).lacks and not self._desk.is_without_hold(unit):
             return False
-        if not is_running and (self._awaits_company(unit) or self._rival(unit) is not None):
+        if not is_running and (self._awaits_company(unit) or self.has_rival(unit)):
             return False
 
         def serves(name: UnitName) -> bool:
@@ -111,9 +112,25 @@ class Judge:
         if spec is not None and not any(self._readiness.serves(name, spec) for name in spec.after_any):
             names |= dict.fromkeys(spec.after_any)
         for name in [likely, *names] if likely in names else list(names):
-            if name != unit and not self._readiness.serves(name, spec) and self._is_growing(name):
+            if name != unit and not self._readiness.serves(name, spec) and self._has_job(name):
                 return name
         return None
+
+    def _has_job(self, unit: UnitName) -> bool:
+        """Whether a unit would have a job on one node, for which all that comes after it waits.
+
+        Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
+        """
+        row, holders = self._desk.row(unit), self._readiness.holders(unit)
+        is_free = row.spec is not None and not row.spec.is_exclusive
+        nodes = [grant.node for grant in row.grants.values()]
+        if is_free:
+            there = (name for name in row.observed if self._desk.state.nodes[name].state is NodeState.ONLINE)
+            nodes = [name for name in there if not row.has_ended_on(name)]
+        states = {row.observed.get(name) for name in nodes if name not in holders}
+        if states == {AUTO_RESTART}:
+            return False  # its start has failed, and may do so for ever
+        return (is_free and not states.isdisjoint(MOVING_STATES)) or self._is_growing(unit)
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
@@ -136,39 +153,7 @@ class Judge:
 
     def has_rival(self, unit: UnitName) -> bool:
         """Whether a unit that conflicts with one may be running."""
-        return self._rival(unit) is not None
-
-    def _rival(self, unit: UnitName) -> UnitName | None:
-        """Name a unit that conflicts with one, and may be running.
-
-        Should both be wanted, as after a change of annotations, the later word counts. What may start
-        without a word in the log needs one against a unit that is wanted.
-        """
-        row = self._desk.row(unit)
-        is_free = row.spec is not None and not row.spec.is_exclusive
-        for name in self._desk.state.edges.conflicts.get(unit, ()):
-            rival = self._desk.row(name)
-            is_up = self._readiness.is_up(name)
-            is_left = rival.spec is not None and not rival.spec.is_exclusive and not rival.is_seen_gone
-            is_there = is_up or bool(rival.grants) or is_left or (rival.comes_back and is_free)
-            are_wanted = rival.is_wanted and row.is_wanted
-            is_weaker = are_wanted and not is_up and (rival.revision, name) < (row.revision, unit)
-            if is_there and not is_weaker:
-                return name
-        return None
-
-    def _left_of(self, rival: UnitName) -> str:
-        """Say why a conflicting unit is not known to be down, and what helps if nobody can ask its node."""
-        nodes, row = self._desk.state.nodes, self._desk.row(rival)
-        away = [
-            name
-            for name in row.observed
-            if not row.has_ended_on(name) and nodes[name].state in (NodeState.LOST, NodeState.FENCED)
-        ]
-        if not away:
-            return "which is not down yet"
-        cure = f"synodctl confirm-off {away[0]} --yes"
-        return f"which may still run on {away[0]}; if that has no power: {cure}"
+        return rival_of(self._desk, self._readiness, unit) is not None
 
     def is_rising(self, unit: UnitName) -> bool:
         """Whether a unit is not up, and may come up without a further word."""
@@ -275,9 +260,9 @@ class Judge:
             )
         if with_it is not None:
             return Verdict(Prospect.HOPELESS, f"{unit} went down with {with_it}, and comes back with it")
-        rival = self._rival(unit)
+        rival = rival_of(self._desk, self._readiness, unit)
         if rival is not None:
-            return Verdict(Prospect.WAITING, f"{unit} conflicts with {rival}, {self._left_of(rival)}")
+            return Verdict(Prospect.WAITING, f"{unit} conflicts with {rival}, {left_of(self._desk, rival)}")
         starting = turn_holder(self._desk.state.rows, self._desk.state.edges, unit)
         if starting is not None:
             return Verdict(Prospect.WAITING, f"{unit} waits until {starting} has started (Serialize=)")

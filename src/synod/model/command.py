@@ -222,7 +222,7 @@ class Release:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Observation:
-    """ActiveState of one unit."""
+    """ActiveState of one unit, or the SubState auto-restart."""
 
     unit: UnitName
     active: str

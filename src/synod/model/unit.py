@@ -10,6 +10,9 @@ UP_STATES: Final = ("active", "reloading", "refreshing")
 """ActiveState values under which a unit does its work (systemctl(1), "is-active")."""
 DOWN_STATES: Final = ("inactive", "failed")
 """Those under which it does nothing."""
+MOVING_STATES: Final = ("activating", "deactivating")
+AUTO_RESTART: Final = "auto-restart"
+"""SubState of a service between its end and the next try of Restart=: it is activating, but has no job."""
 RESTART_JOBS: Final = ("restart", "try-restart")
 DOWN_JOBS: Final = ("stop", *RESTART_JOBS)
 """Jobs that take a unit down first, whatever comes after that."""
@@ -64,7 +67,7 @@ class LocalUnit:
     def has_failed(self) -> bool:
         """Whether its last run ended in a failure, be it that systemd starts it again."""
         # auto-restart, and since systemd 254 auto-restart-queued
-        is_restarting = self.sub.startswith("auto-restart")
+        is_restarting = self.sub.startswith(AUTO_RESTART)
         return self.active == "failed" or (is_restarting and self.result != "success")
 
     @property

@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Units that conflict with one that is to start (Conflicts=): it waits until they are known to be down."""
+
+from synod.base.ids import UnitName
+from synod.engine.desk import Desk
+from synod.engine.readiness import Readiness
+from synod.model.command import NodeState
+
+
+def rival_of(desk: Desk, readiness: Readiness, unit: UnitName) -> UnitName | None:
+    """Name a unit that conflicts with one, and may be running.
+
+    Should both be wanted, as after a change of annotations, the later word counts. What may start
+    without a word in the log needs one against a unit that is wanted.
+    """
+    row = desk.row(unit)
+    is_free = row.spec is not None and not row.spec.is_exclusive
+    for name in desk.state.edges.conflicts.get(unit, ()):
+        rival = desk.row(name)
+        is_up = readiness.is_up(name)
+        is_left = rival.spec is not None and not rival.spec.is_exclusive and not rival.is_seen_gone
+        is_there = is_up or bool(rival.grants) or is_left or (rival.comes_back and is_free)
+        are_wanted = rival.is_wanted and row.is_wanted
+        is_weaker = are_wanted and not is_up and (rival.revision, name) < (row.revision, unit)
+        if is_there and not is_weaker:
+            return name
+    return None
+
+
+def left_of(desk: Desk, rival: UnitName) -> str:
+    """Say why a conflicting unit is not known to be down, and what helps if nobody can ask its node."""
+    nodes, row = desk.state.nodes, desk.row(rival)
+    away = [
+        name
+        for name in row.observed
+        if not row.has_ended_on(name) and nodes[name].state in (NodeState.LOST, NodeState.FENCED)
+    ]
+    if not away:
+        return "which is not down yet"
+    cure = f"synodctl confirm-off {away[0]} --yes"
+    return f"which may still run on {away[0]}; if that has no power: {cure}"

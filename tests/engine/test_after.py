@@ -1,0 +1,59 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""After= without a requirement waits while the earlier unit would have a job on one node, and no longer."""
+
+import pytest
+from scenario import MSEC, SEC, Order, behave, cluster, on, row, systemctl, u, where
+
+from synod.engine.requests import StartUnits
+
+
+@pytest.mark.parametrize("instances", [1, None])
+@pytest.mark.parametrize("verb", ["start", "restart"])
+def test_a_start_waits_for_an_instance_that_systemctl_has_started(verb: str, instances: int | None) -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", after="db", instances=instances))
+    if verb == "restart":
+        systemctl(world, "b", "start", "db")
+        world.run(SEC)
+    behave(world, "db", start_usec=SEC, stop_usec=SEC)
+    order = Order(world)
+    world.systemctl("b", verb, u("db"))
+    world.run(300 * MSEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(3 * SEC)
+    assert order.index("db active") < order.index("web activating")
+
+
+@pytest.mark.parametrize("key", ["part_of", "stop_propagated_from"])
+def test_what_restarts_with_an_instance_comes_up_after_it(key: str) -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", **{key: "db", "after": "db"}))
+    systemctl(world, "b", "start", "db")
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    behave(world, "db", start_usec=SEC, stop_usec=SEC)
+    order = Order(world)
+    systemctl(world, "b", "restart", "db")
+    world.run(SEC)
+    assert order.index("db active") < order.index("web activating")
+
+
+def test_an_instance_that_was_starting_on_a_lost_node_is_not_waited_for() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", after="db"))
+    behave(world, "db", start_usec=60 * SEC)
+    world.systemctl("b", "start", u("db"))
+    world.run(SEC)
+    world["b"].power_cut()
+    assert world.wait(world.systemctl("c", "start", u("web")), 20 * SEC).status == 0
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_unit_that_fails_again_and_again_is_waited_for_once(instances: int | None) -> None:
+    """Restart= keeps it activating for ever."""
+    world = cluster(on("db", "b", instances=instances), on("web", "c", after="db"))
+    behave(world, "db", start_usec=SEC, failures=1000, restart_usec=2 * SEC)
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(300 * MSEC)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(500 * MSEC)
+    assert not start.is_done
+    assert world.wait(start, 2 * SEC).status == 0
+    assert (where(world, "web"), row(world, "db").is_wanted) == ("c", True)
