@@ -5,6 +5,7 @@ The outcomes of one node are recorded: ``make conformance`` writes them, and pla
 """
 
 import itertools
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -28,12 +29,12 @@ ELSEWHERE = ("job timeout", "cancel")
 """What the simulated PID 1 does not know; real nodes do."""
 
 
-def spec_of(cell: Cell, role: str) -> UnitSpec:
+def spec_of(cell: Cell, role: str, free: tuple[str, ...]) -> UnitSpec:
     text = cell.text(role, NODES[role]).encode()
     annotation = parse_annotation(UnitName(cell.unit(role)), [parse(text, "x")], Host())
     assert annotation is not None
     assert annotation.spec is not None, annotation.findings
-    return annotation.spec
+    return replace(annotation.spec, instances=None) if role in free else annotation.spec
 
 
 def behaviour(cell: Cell, role: str) -> Behaviour:
@@ -47,11 +48,13 @@ def behaviour(cell: Cell, role: str) -> Behaviour:
 class Theatre:
     """All cells of a rule in one cluster."""
 
-    def __init__(self, rule: Rule, kind: str) -> None:
+    def __init__(self, rule: Rule, kind: str, free: tuple[str, ...] = ()) -> None:
+        """Let the roles in ``free`` have Instances=all, each on its one node."""
+        self.free = free
         known = [cell for cell in cells((kind,)) if cell.event.name not in ELSEWHERE]
         self.cells = [cell for cell in known if cell.rule == rule]
         units = [(cell, role) for cell in self.cells for role in rule.roles]
-        self.world = World(rule.name, "abc", [spec_of(cell, role) for cell, role in units])
+        self.world = World(rule.name, "abc", [spec_of(cell, role, free) for cell, role in units])
         self.told: list[tuple[str, str]] = []
         for machine in self.world.machines.values():
             self._listen(machine)
@@ -78,6 +81,7 @@ class Theatre:
             calls = [self._start(cell, cell.rule.runs[place : place + 1]) for cell in running]
             for call in itertools.chain(*calls):
                 self.world.wait(call)
+            self.world.run(20 * MSEC)  # on the way to the next node
         self.world.run(3 * SEC)
         self.told.clear()
         status = {cell: self._act(cell) for cell in self.cells}
@@ -85,7 +89,10 @@ class Theatre:
         return {cell: self._outcome(cell, status[cell]) for cell in self.cells}
 
     def _start(self, cell: Cell, roles: tuple[str, ...]) -> list[Call]:
-        return [self.world.systemctl(NODES[roles[-1]], "start", cell.unit(role)) for role in roles]
+        """Ask on the node of the last one; an instance of what runs everywhere is started where it is."""
+        places = [NODES[role if role in self.free else roles[-1]] for role in roles]
+        units = map(cell.unit, roles)
+        return [self.world.systemctl(node, "start", unit) for node, unit in zip(places, units, strict=True)]
 
     def _act(self, cell: Cell) -> list[Call]:
         role, unit = cell.event.role, UnitName(cell.unit(cell.event.role or "db"))
@@ -127,3 +134,13 @@ def test_a_rule_means_across_nodes_what_it_means_on_one(kind: str, rule: Rule) -
     for cell, across in Theatre(rule, kind).play().items():
         found = difference(rule, RECORD[cell.title], across)
         assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'no difference'}"
+
+
+@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
+@pytest.mark.parametrize("free", [("db",), ("web",), ("db", "web", "app")], ids="+".join)
+def test_it_means_the_same_of_what_runs_everywhere(free: tuple[str, ...], rule: Rule) -> None:
+    """The log has no grants of such a unit, and no wish unless another one pulls it in."""
+    for cell, across in Theatre(rule, "notify", free).play().items():
+        found = difference(rule, RECORD[cell.title], across)
+        is_not_upheld = "db" in free and rule.name == "Upholds=" and cell.event.name in ("stop", "crash")
+        assert bool(found) == bool(intended(cell) or is_not_upheld), f"{cell.title}: {found or 'the same'}"

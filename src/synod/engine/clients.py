@@ -18,7 +18,7 @@ from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
 from synod.engine.grace import NEWS_USEC, Grace
 from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
-from synod.engine.leftovers import Leftovers
+from synod.engine.leftovers import GATE_USEC, Leftovers
 from synod.engine.memos import Memos
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
@@ -39,10 +39,6 @@ from synod.model.wishes import holder, pulled_in
 PRIORITY_INFO: Final = 6
 NO_START: Final = ("", "stop")
 """Types of a unit's job by which nobody waits for its gate."""
-GATE_USEC: Final = Usec(100 * USEC_PER_MSEC)
-"""How long an await leaves the wish to the gate of whoever needs the provider: asked for alone, and a moment
-earlier, the provider might be placed where that unit may not follow it.
-"""
 ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
 STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
@@ -185,7 +181,10 @@ class Clients:
             is_due = not self._is_log_behind(one)
         if is_due or one.wish_at <= self._desk.now:
             one.wish_at = NEVER
-            self._wish(one)
+            if isinstance(one.request, Want) and self.leftovers.is_wished(one.unit, one.asked_at):
+                one.is_committed = True
+            else:
+                self._wish(one)
 
     def _is_log_behind(self, one: Waiting) -> bool:
         """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
@@ -258,6 +257,8 @@ class Clients:
                     self._end(one, ExitStatus.FAILURE, change.refusal)
                     return
                 one.is_committed = not left
+                if isinstance(one.request, Place) and not left:
+                    self.leftovers.wished(one.unit, one.asked_at)
                 one.revision = self._desk.row(one.unit).revision if unit == one.unit else one.revision
                 if (
                     isinstance(one.request, StartUnits | StopUnits)

@@ -19,6 +19,7 @@ from synod.model.command import Desired
 from synod.model.memo import Memo
 from synod.model.rows import Grant, barred
 from synod.model.unit import LocalUnit
+from synod.model.wishes import holder
 
 
 class Everywhere:
@@ -38,6 +39,8 @@ class Everywhere:
         """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them."""
         self._shut_out: dict[UnitName, None] = {}
         """Starts before which the gate was closed again, and that have not got to it yet."""
+        self._held: dict[UnitName, UnitName | None] = {}
+        """With whom each had gone down at the last look."""
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
@@ -62,6 +65,7 @@ class Everywhere:
         if self._desk.is_settled and not seen.is_unclear:
             may_start = is_open and self._judge.may_start(unit)
             self._carry_out(unit, handled, is_stopped=is_stopped, may_start=may_start)
+            self._go_along(unit, seen)
         self._remember(unit)
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
@@ -99,6 +103,14 @@ class Everywhere:
             self._asked[self._desk.run("start", unit)] = unit
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._wishes[unit] = row.revision
+
+    def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
+        """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
+        cause = holder(self._desk.state.rows, unit)
+        is_news, self._held[unit] = self._held.get(unit, cause) is None, cause
+        if cause is not None and is_news and not seen.is_gone and seen.job != "stop":
+            self._barriers.paused[unit] = cause
+            self._asked[self._desk.stop(unit)] = unit
 
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""

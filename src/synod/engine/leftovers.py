@@ -7,11 +7,18 @@ restart asks when the unit is down, long after the command; its awaits have aske
 """
 
 from collections.abc import Container
+from typing import Final
 
 from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.desk import Desk
 from synod.engine.mirrors import Mirrors
 from synod.model.unit import RESTART_JOBS, bound_of, mirror_of
+
+GATE_USEC: Final = Usec(100 * USEC_PER_MSEC)
+"""How long an await leaves the wish to the gate of whoever needs the provider: asked for alone, and a moment
+earlier, the provider might be placed where that unit may not follow it.
+"""
 
 
 class Leftovers:
@@ -23,6 +30,8 @@ class Leftovers:
         self._targets: dict[UnitName, UnitName] = {}
         """The target that waits for the await of each."""
         self._restarts: dict[UnitName, None] = {}
+        self._wished: dict[UnitName, Usec] = {}
+        """When the gate has asked whose wish has pulled in a provider last."""
 
     def start_ended(self, unit: UnitName) -> None:
         """Note the end of a start that this node has asked for, however it went."""
@@ -51,6 +60,15 @@ class Leftovers:
         target = self._targets.get(unit)
         if target is not None and not self._desk.is_in_doubt(target) and not self._desk.seen(target).job:
             del self._targets[unit]
+
+    def wished(self, unit: UnitName, asked_at: Usec) -> None:
+        """Note that the wish of a gate is in the log."""
+        spec = self._desk.spec(unit)
+        self._wished |= dict.fromkeys(spec.pulled_in if spec is not None else (), asked_at)
+
+    def is_wished(self, provider: UnitName, asked_at: Usec) -> bool:
+        """Whether an await came with a gate that has spoken for it: twice would repeat a failed start."""
+        return provider in self._wished and abs(self._wished[provider] - asked_at) < GATE_USEC
 
     def is_of_restart(self, unit: UnitName) -> bool:
         """Whether the gate that asks now is that of a restart, of a unit that is still to run here."""

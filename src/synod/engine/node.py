@@ -332,6 +332,7 @@ class Node:
                 parts.patience.look(unit)
             for unit in touched:
                 parts.drift.look(unit)
+                parts.ends.look(unit)
                 parts.resets.look(unit)
                 parts.reporter.recheck(unit)
                 if parts.keeper.everywhere.has_seen_to(unit):

@@ -10,6 +10,7 @@ from synod.engine.clients import Clients
 from synod.engine.desk import Desk
 from synod.engine.drift import Drift
 from synod.engine.duty import Duty
+from synod.engine.ends import Ends
 from synod.engine.exports import Exports
 from synod.engine.farewell import Farewell
 from synod.engine.fencing import Fencing
@@ -79,6 +80,7 @@ class Parts:
             desk, Exports(desk, self.readiness, self.barriers), self.barriers, self.judge, self.proposals,
             self.strays, Turns(desk, self.proposals), gates, kept,
         )  # fmt: skip
+        self.ends: Final = Ends(desk, self.proposals)
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(
             desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept

@@ -10,7 +10,7 @@ from enum import Enum, auto
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import Usec
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import NO_UNIT, Desk
 from synod.engine.fall import ground
@@ -25,6 +25,9 @@ from synod.model.turns import turn_holder
 from synod.model.unit import AUTO_RESTART, MOVING_STATES, bound_of, mirror_of
 from synod.model.wishes import holder
 from synod.planner.constraints import awaited, stands_in_the_way
+
+FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long the failure of an instance has to stand: it may be that of the run before the last word."""
 
 
 class Prospect(Enum):
@@ -56,6 +59,8 @@ class Judge:
         self.places: Final = Places(desk)
         self._missed: dict[UnitName, UnitName] = {}
         """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
+        self._failed: dict[UnitName, tuple[int, Usec]] = {}
+        """Of what runs everywhere and has failed: after which word, and since when that is known here."""
 
     # May it start on this node, now?
 
@@ -121,16 +126,19 @@ class Judge:
 
         Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
         """
-        row, holders = self._desk.row(unit), self._readiness.holders(unit)
-        is_free = row.spec is not None and not row.spec.is_exclusive
-        nodes = [grant.node for grant in row.grants.values()]
-        if is_free:
-            there = (name for name in row.observed if self._desk.state.nodes[name].state is NodeState.ONLINE)
-            nodes = [name for name in there if not row.has_ended_on(name)]
-        states = {row.observed.get(name) for name in nodes if name not in holders}
+        row = self._desk.row(unit)
+        states, is_free = self._states(row), row.spec is not None and not row.spec.is_exclusive
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
         return (is_free and not states.isdisjoint(MOVING_STATES)) or self._is_growing(unit)
+
+    def _states(self, row: Row) -> set[str | None]:
+        """Return what the log has of the instances that are neither up nor over."""
+        nodes, holders = [grant.node for grant in row.grants.values()], self._readiness.holders(row.unit)
+        if row.spec is not None and not row.spec.is_exclusive:
+            there = (name for name in row.observed if self._desk.state.nodes[name].state is NodeState.ONLINE)
+            nodes = [name for name in there if not row.has_ended_on(name)]
+        return {row.observed.get(name) for name in nodes if name not in holders}
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
@@ -149,7 +157,8 @@ class Judge:
         row = self._desk.row(cause)
         is_free = row.spec is not None and not row.spec.is_exclusive
         is_unheard = is_free and row.is_seen_up and not self._readiness.is_up(cause)
-        return is_unheard or self.is_rising(cause)
+        is_restarted = is_free and not self._states(row).isdisjoint((AUTO_RESTART, *MOVING_STATES))
+        return is_unheard or (is_restarted and not self._readiness.is_up(cause)) or self.is_rising(cause)
 
     def has_rival(self, unit: UnitName) -> bool:
         """Whether a unit that conflicts with one may be running."""
@@ -339,12 +348,7 @@ class Judge:
         if row.desired is None:
             return Verdict(Prospect.WAITING, f"nobody has asked for {unit} yet")
         if row.spec is not None and not row.spec.is_exclusive:
-            text = "is starting"
-            if not self._may_run_on(row.reports, row.spec):
-                text = "may run on none of the nodes that are here"
-            elif not self._may_come(row, row.spec):
-                text = f"is down; start it with: systemctl start {unit}"
-            return Verdict(Prospect.WAITING, f"{unit} {text}")
+            return self._everywhere(row, row.spec)
         refusals, home = self.places.refusals(unit), awaited(self._desk.state, row)
         if home is not None:
             text = f"waits for {home}, which was shut down; to start it elsewhere: systemctl start {unit}"
@@ -353,6 +357,21 @@ class Judge:
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
             return Verdict(Prospect.HOPELESS, f"no node may run {unit} ({reasons})")
         return Verdict(Prospect.WAITING, f"{unit} is being placed")
+
+    def _everywhere(self, row: Row, spec: UnitSpec) -> Verdict:
+        """Say what becomes of a unit that needs no grant, and is up nowhere."""
+        unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
+        known = self._failed.pop(unit, None)
+        if not self._may_run_on(row.reports, spec):
+            return Verdict(Prospect.WAITING, f"{unit} may run on none of the nodes that are here")
+        if self._may_come(row, spec):
+            return Verdict(Prospect.WAITING, f"{unit} is starting")
+        if not failed:
+            return Verdict(Prospect.WAITING, f"{unit} is down; start it with: systemctl start {unit}")
+        since = known[1] if known is not None and known[0] == row.revision else self._desk.now
+        self._failed[unit] = (row.revision, since)
+        prospect = Prospect.HOPELESS if since + FAILURE_USEC <= self._desk.now else Prospect.WAITING
+        return Verdict(prospect, f"{unit} has failed on {failed[0]}; start it with: systemctl start {unit}")
 
     def _doubt(self, node: NodeName, then: str) -> str:
         """Say why nothing is known of a node that holds grants, and what its unit does elsewhere after that.

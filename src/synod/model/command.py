@@ -330,7 +330,7 @@ class Turn:
 class Interruption:
     """A unit went down and keeps its grant: it is restarted, or waits for the one it went down with.
 
-    Told only of units with OnFailure= or OnSuccess=.
+    Or, with the epoch 0, an instance that needs none. Told only of units with OnFailure= or OnSuccess=.
     """
 
     unit: UnitName

@@ -14,7 +14,7 @@ from synod.model.attributes import (
 )
 from synod.model.command import Desired, Ending, GrantOrder, NodeState, RoleWish
 from synod.model.spec import Reaction, UnitSpec
-from synod.model.unit import DOWN_STATES, UP_STATES
+from synod.model.unit import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,6 +145,11 @@ class Row:
     def is_seen_up(self) -> bool:
         """Whether a node has said, after the fact, that it is active there."""
         return any(state in UP_STATES for state in self.observed.values())
+
+    @property
+    def is_seen_alive(self) -> bool:
+        """Whether a node has said that it is active there, or about to be without a further word."""
+        return self.is_seen_up or any(one in ("activating", AUTO_RESTART) for one in self.observed.values())
 
     @property
     def is_seen_gone(self) -> bool:

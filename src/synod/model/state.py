@@ -407,7 +407,7 @@ class ClusterState:
     def _interrupt(self, command: Interruption, index: int) -> Change:
         row = self.rows.get(command.unit)
         grant = row.grant_on(command.node) if row is not None else None
-        if row is None or grant is None or grant.epoch != command.epoch:
+        if row is None or command.epoch != (grant.epoch if grant is not None else 0):
             return Change(refusal=f"'{command.unit}' has ended on '{command.node}'")
         wishes = self._wishes(index)
         wishes.went_down(row, has_failed=command.has_failed)

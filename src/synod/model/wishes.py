@@ -55,7 +55,7 @@ def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
         return True
     users = {**edges.named_by.get(unit, {}), **edges.needed_by.get(unit, {})}
     known = [rows[name] for name in users if name in rows]
-    return any(row.is_wanted or row.grants or row.found or row.is_seen_up for row in known)
+    return any(row.is_wanted or row.grants or row.found or row.is_seen_alive for row in known)
 
 
 class Wishes:

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What follows from the ends of instances that need no grant (Instances=all), beyond the matrix."""
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
+
+from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.world import World
+
+
+def alarmed(key: str) -> World:
+    world = cluster(spec("db", instances=None, **{key: "alarm"}), on("alarm", "a"))
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    assert where(world, "alarm") == ""
+    return world
+
+
+@pytest.mark.parametrize(("key", "place"), [("on_failure", "a"), ("on_success", "")])
+def test_the_failure_of_one_instance_of_three_counts(key: str, place: str) -> None:
+    world = alarmed(key)
+    world["c"].services.crash(u("db"))
+    world.run(SEC)
+    assert (where(world, "db"), where(world, "alarm")) == ("ab", place)
+
+
+def test_a_restart_counts_when_there_is_no_news_of_its_middle() -> None:
+    world = alarmed("on_success")
+    behave(world, "db", stop_usec=MSEC, start_usec=2 * SEC)
+    world["c"].news_usec = 500 * MSEC
+    systemctl(world, "c", "restart", "db")
+    assert where(world, "alarm") == "a"
+
+
+def test_a_shutdown_is_no_end() -> None:
+    world = alarmed("on_success")
+    world["c"].shut_down(is_reboot=True)
+    world.run(15 * SEC)
+    assert (world["c"].boots, where(world, "alarm")) == (2, "")
+
+
+def test_an_old_failure_is_no_news_to_the_next_agent() -> None:
+    world = alarmed("on_failure")
+    world["c"].services.crash(u("db"))
+    world.run(SEC)
+    systemctl(world, "a", "stop", "alarm")
+    world["c"].kill_agent()
+    world.run(5 * SEC)
+    assert where(world, "alarm") == ""
+
+
+def test_a_provider_that_has_failed_fails_a_start_and_is_tried_again_by_the_next() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", requires="db", after="db"))
+    behave(world, "db", failures=1)
+    assert world.wait(world.systemctl("c", "start", u("web")), 3 * SEC).status == 1
+    world.run(10 * MSEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+
+
+def test_a_provider_is_needed_by_an_instance_that_is_slow_to_start() -> None:
+    web = on("web", "c", instances=None, requires="db", after="db")
+    world = cluster(on("db", "b", stops_when_unneeded=True), web)
+    behave(world, "web", start_usec=8 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "c")
+
+
+def test_a_part_that_is_started_while_its_group_is_down_stays() -> None:
+    web = on("web", "c", instances=None, part_of="group")
+    world = cluster(on("group", "b", wants="web", after="web"), web)
+    for node, verb, name in (("b", "start", "group"), ("b", "stop", "group")):
+        systemctl(world, node, verb, name)
+        world.run(SEC)
+    assert where(world, "web") == ""
+    systemctl(world, "c", "start", "web")
+    world["c"].kill_agent()
+    world.run(5 * SEC)
+    assert where(world, "web") == "c"
+
+
+def test_a_provider_that_is_stopped_as_soon_as_it_was_pulled_in_stays_down() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", wants="db", after="db"))
+    behave(world, "db", start_usec=SEC)
+    world.systemctl("c", "start", u("web"))
+    world.run(50 * MSEC)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(3 * SEC)
+    assert where(world, "db") == ""
