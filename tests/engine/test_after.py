@@ -57,3 +57,17 @@ def test_a_unit_that_fails_again_and_again_is_waited_for_once(instances: int | N
     assert not start.is_done
     assert world.wait(start, 2 * SEC).status == 0
     assert (where(world, "web"), row(world, "db").is_wanted) == ("c", True)
+
+
+def test_an_instance_is_waited_for_while_its_restart_waits() -> None:
+    world = cluster(on("disk", "a"), on("db", "b", instances=None, after="disk"), on("web", "c", after="db"))
+    systemctl(world, "b", "start", "db")
+    behave(world, "disk", start_usec=2 * SEC)
+    world.systemctl("a", "start", u("disk"))
+    world.run(300 * MSEC)
+    order = Order(world)
+    world.systemctl("b", "restart", u("db"))
+    world.run(300 * MSEC)
+    systemctl(world, "c", "start", "web")
+    world.run(3 * SEC)
+    assert order.index("disk active") < order.index("db active") < order.index("web activating")

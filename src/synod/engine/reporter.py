@@ -188,10 +188,16 @@ class Reporter:
             self._stopped.pop(unit, None)
 
     def _state(self, unit: UnitName) -> str:
-        """Return what is told of a unit: it is not down while something is left of it."""
+        """Return what is told of a unit: it is not down while something is left of it.
+
+        Nor in the middle of a restart, if it has no grant that would tell that it comes again.
+        """
         seen = self._desk.seen(unit)
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
+        has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
+        if has_run and seen.is_still and seen.is_called and not self._desk.is_exclusive(unit):
+            return "activating"
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
 
     def _is_in_the_way(self, unit: UnitName) -> bool:

@@ -1,0 +1,46 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Dependencies that go by the states of a unit, which differ with systemd's version, and not by a grant."""
+
+import pytest
+
+from .conftest import STARTED, Cluster
+
+pytestmark = pytest.mark.system
+
+SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"
+
+
+def test_the_ends_of_an_instance_start_what_they_name(cluster: Cluster) -> None:
+    each = f"[X-Synod]\nInstances=all\nOnFailure=bad.service\nOnSuccess=good.service\n{SERVICE}"
+    named = dict.fromkeys(("bad.service", "good.service"), f"[X-Synod]\nNodes=node1\n{SERVICE}")
+    with cluster.units({"each.service": f"{each}Restart=always\n", **named}):
+        cluster.ok("node2", "systemctl", "start", "each.service")
+        cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "each.service")
+        cluster.wait(lambda: cluster.active("bad.service") == ["node1"], "OnFailure= is started")
+        cluster.wait(lambda: cluster.active("each.service") == ["node2"], "Restart= has brought it back")
+        cluster.settle()
+        assert cluster.show("good.service")["desired"] == "stopped"
+        cluster.ok("node2", "systemctl", "restart", "each.service")
+        cluster.wait(lambda: cluster.active("good.service") == ["node1"], "OnSuccess= is started")
+
+
+def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
+    each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 0.7\n"
+    part = f"[X-Synod]\nNodes=node2\nPartOf=each.service\nAfter=each.service\n{SERVICE}"
+    with cluster.units({"each.service": each, "part.service": part}):
+        cluster.ok("node1", "systemctl", "start", "each.service")
+        cluster.ok("node2", "systemctl", "start", "part.service")
+        cluster.settle()
+        cluster.ok("node1", "systemctl", "restart", "each.service")
+        cluster.wait(lambda: cluster.active("part.service") == ["node2"], "the part is back")
+        up = cluster.last("node1", "each.service", STARTED)
+        assert up <= cluster.last("node2", "part.service", STARTED)
+
+
+def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None:
+    loop = f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStartPre=/bin/false\nRestart=always\nRestartSec=3\n"
+    later = f"[X-Synod]\nNodes=node2\nAfter=loop.service\nDependencyTimeoutSec=10\n{SERVICE}"
+    with cluster.units({"loop.service": loop, "later.service": later}):
+        cluster.ask("node3", "start", unit="loop.service")
+        cluster.wait(lambda: bool(cluster.show("loop.service")["placed_on"]), "it is tried")
+        cluster.ok("node2", "systemctl", "start", "later.service")
