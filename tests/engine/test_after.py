@@ -45,10 +45,11 @@ def test_an_instance_that_was_starting_on_a_lost_node_is_not_waited_for() -> Non
     assert world.wait(world.systemctl("c", "start", u("web")), 20 * SEC).status == 0
 
 
+@pytest.mark.parametrize("wants", ["", "db"])
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_unit_that_fails_again_and_again_is_waited_for_once(instances: int | None) -> None:
+def test_a_unit_that_fails_again_and_again_is_waited_for_once(instances: int | None, wants: str) -> None:
     """Restart= keeps it activating for ever."""
-    world = cluster(on("db", "b", instances=instances), on("web", "c", after="db"))
+    world = cluster(on("db", "b", instances=instances), on("web", "c", after="db", wants=wants))
     behave(world, "db", start_usec=SEC, failures=1000, restart_usec=2 * SEC)
     world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
     world.run(300 * MSEC)
@@ -71,3 +72,9 @@ def test_an_instance_is_waited_for_while_its_restart_waits() -> None:
     systemctl(world, "c", "start", "web")
     world.run(3 * SEC)
     assert order.index("disk active") < order.index("db active") < order.index("web activating")
+
+
+def test_what_requires_a_unit_waits_for_its_next_try() -> None:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
+    behave(world, "db", failures=1, restart_usec=2 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0

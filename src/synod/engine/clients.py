@@ -33,7 +33,7 @@ from synod.model.rows import barred
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.state import Change
 from synod.model.tickets import lack
-from synod.model.unit import bound_of, mirror_of
+from synod.model.unit import AUTO_RESTART, bound_of, mirror_of
 from synod.model.wishes import holder, pulled_in
 
 PRIORITY_INFO: Final = 6
@@ -355,8 +355,11 @@ class Clients:
                 self._end(one, ExitStatus.SUCCESS, "")
 
     def _wait_on(self, one: Waiting, text: str) -> None:
-        """Say what a start waits for, unless that would hold up a recovery for nothing."""
-        if one.is_optional and not self._judge.is_rising(one.unit):
+        """Say what a start waits for, unless that would hold up one that can do without it."""
+        is_known = one.asked_at + STATUS_USEC <= self._desk.now  # by then there is news of who needs it
+        has_failed = is_known and self._readiness.under_way(one.unit) == {AUTO_RESTART}
+        is_in_vain = one.is_optional and not self._judge.is_rising(one.unit)
+        if is_in_vain or (has_failed and self._is_optional(one.request)):
             self._end(one, ExitStatus.FAILURE, text)
         else:
             self._show(one, text)

@@ -68,6 +68,15 @@ class Readiness:
         ]
         return tuple(sorted({*self.holders(unit), *presumed}))
 
+    def under_way(self, unit: UnitName) -> set[str | None]:
+        """Return what the log has observed of the instances that are neither up nor over."""
+        row, holders = self._desk.row(unit), self.holders(unit)
+        nodes = [grant.node for grant in row.grants.values()]
+        if row.spec is not None and not row.spec.is_exclusive:
+            there = (name for name in row.observed if self._desk.state.nodes[name].state is NodeState.ONLINE)
+            nodes = [name for name in there if not row.has_ended_on(name)]
+        return {row.observed.get(name) for name in nodes if name not in holders}
+
     def _mute(self, unit: UnitName) -> list[NodeName]:
         """List the nodes that have the unit by the log, and have said nothing since this agent began."""
         row, nodes = self._desk.row(unit), self._desk.state.nodes

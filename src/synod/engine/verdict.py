@@ -28,6 +28,7 @@ from synod.planner.constraints import awaited, stands_in_the_way
 
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long the failure of an instance has to stand: it may be that of the run before the last word."""
+TRYING: Final = (AUTO_RESTART, *MOVING_STATES)
 
 
 class Prospect(Enum):
@@ -127,18 +128,10 @@ class Judge:
         Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
         """
         row = self._desk.row(unit)
-        states, is_free = self._states(row), row.spec is not None and not row.spec.is_exclusive
+        states, is_free = self._readiness.under_way(unit), row.spec is not None and not row.spec.is_exclusive
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
         return (is_free and not states.isdisjoint(MOVING_STATES)) or self._is_growing(unit)
-
-    def _states(self, row: Row) -> set[str | None]:
-        """Return what the log has of the instances that are neither up nor over."""
-        nodes, holders = [grant.node for grant in row.grants.values()], self._readiness.holders(row.unit)
-        if row.spec is not None and not row.spec.is_exclusive:
-            there = (name for name in row.observed if self._desk.state.nodes[name].state is NodeState.ONLINE)
-            nodes = [name for name in there if not row.has_ended_on(name)]
-        return {row.observed.get(name) for name in nodes if name not in holders}
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
@@ -157,7 +150,7 @@ class Judge:
         row = self._desk.row(cause)
         is_free = row.spec is not None and not row.spec.is_exclusive
         is_unheard = is_free and row.is_seen_up and not self._readiness.is_up(cause)
-        is_restarted = is_free and not self._states(row).isdisjoint((AUTO_RESTART, *MOVING_STATES))
+        is_restarted = is_free and not self._readiness.under_way(cause).isdisjoint(TRYING)
         return is_unheard or (is_restarted and not self._readiness.is_up(cause)) or self.is_rising(cause)
 
     def has_rival(self, unit: UnitName) -> bool:
