@@ -265,7 +265,7 @@ def takes_providers_for_up(patch: Patch) -> None:
 
 
 def starts_beside_what_conflicts(patch: Patch) -> None:
-    patch.setattr(Judge, "_rival", lambda self, unit: None)
+    patch.setattr(Judge, "has_rival", lambda self, unit: False)
 
 
 def exports_before_the_unit_is_up(patch: Patch) -> None:
