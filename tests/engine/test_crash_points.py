@@ -300,6 +300,37 @@ def test_a_start_that_its_provider_has_cancelled_is_not_called_off_by_the_next_a
     assert where(world, "web") == "c"
 
 
+def without_agent_in_a_start() -> World:
+    world = with_slow_db()
+    behave(world, "db", start_usec=3 * SEC)
+    world.systemctl("c", "start", u("web"))
+    world.run(100 * MSEC)
+    world["c"].is_agent_wanted = False
+    world["c"].kill_agent()
+    return world
+
+
+def test_a_start_that_is_called_off_without_an_agent_takes_back_no_later_wish() -> None:
+    world = without_agent_in_a_start()
+    systemctl(world, "c", "stop", "web")
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=False))
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    world.run(6 * SEC)
+    assert where(world, "web") == "c"
+
+
+def test_a_start_that_a_shutdown_cancels_without_an_agent_stays_a_wish() -> None:
+    world = without_agent_in_a_start()
+    world["c"].shut_down(is_reboot=True)
+    world.run(100 * MSEC)
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    world.run(15 * SEC)
+    assert where(world, "web") == "c"
+
+
 def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=None))
     world["c"].enabled = [u("web")]

@@ -2,14 +2,17 @@
 """What follows from the ends of instances that need no grant (Instances=all), beyond the matrix."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, node_of, on, spec, synodctl, systemctl, u, where
 
+from synod.base.ids import NodeName
+from synod.engine.events import UnitSeen
 from synod.engine.requests import StartUnits, StopUnits
+from synod.model.unit import LocalUnit
 from synod.sim.world import World
 
 
 def alarmed(key: str) -> World:
-    world = cluster(spec("db", instances=None, **{key: "alarm"}), on("alarm", "a"))
+    world = cluster(spec("db", instances=None, **{key: "alarm"}), on("alarm", "a"), on("slow", "c"))
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
     world.run(SEC)
     assert where(world, "alarm") == ""
@@ -32,8 +35,20 @@ def test_a_restart_counts_when_there_is_no_news_of_its_middle() -> None:
     assert where(world, "alarm") == "a"
 
 
+def test_a_start_that_fails_before_there_is_news_of_it_counts() -> None:
+    world = cluster(on("db", "c", instances=None, on_failure="alarm"), on("alarm", "a"))
+    world.run(SEC)
+    agent = world["c"].agent
+    assert agent is not None
+    agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), active="failed", sub="failed", result="exit-code")))
+    world.run(SEC)
+    assert where(world, "alarm") == "a"
+
+
 def test_a_shutdown_is_no_end() -> None:
     world = alarmed("on_success")
+    systemctl(world, "c", "start", "slow")
+    behave(world, "slow", stop_usec=2 * SEC)  # the agent is still there when db is down
     world["c"].shut_down(is_reboot=True)
     world.run(15 * SEC)
     assert (world["c"].boots, where(world, "alarm")) == (2, "")
@@ -55,6 +70,18 @@ def test_a_provider_that_has_failed_fails_a_start_and_is_tried_again_by_the_next
     assert world.wait(world.systemctl("c", "start", u("web")), 3 * SEC).status == 1
     world.run(10 * MSEC)
     assert systemctl(world, "c", "start", "web").status == 0
+
+
+def test_a_failure_that_was_told_on_the_way_to_the_next_start_does_not_fail_that() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", requires="db", after="db"))
+    behave(world, "db", start_usec=2 * SEC)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(500 * MSEC)
+    observed = node_of(world, "c").state.rows[u("db")].observed
+    observed[NodeName("b")] = "failed"
+    world.run(500 * MSEC)
+    observed[NodeName("b")] = "activating"
+    assert world.wait(start).status == 0
 
 
 def test_a_provider_is_needed_by_an_instance_that_is_slow_to_start() -> None:
