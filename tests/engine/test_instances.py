@@ -59,6 +59,7 @@ def test_an_old_failure_is_no_news_to_the_next_agent() -> None:
     world["c"].services.crash(u("db"))
     world.run(SEC)
     systemctl(world, "a", "stop", "alarm")
+    world["c"].files.reading_usec = SEC  # it knows the log before its units
     world["c"].kill_agent()
     world.run(5 * SEC)
     assert where(world, "alarm") == ""

@@ -22,7 +22,8 @@ class Ends:
 
     def look(self, unit: UnitName) -> None:
         """Compare a unit with what it was at the last look."""
-        desk, spec, seen = self._desk, self._desk.spec(unit), self._desk.seen(unit)
+        desk, seen = self._desk, self._desk.seen(unit)
+        spec = desk.spec(unit) if unit in desk.specs else None  # else it has not been read
         if seen.is_unclear:
             return
         last = self._last.pop(unit, seen)
