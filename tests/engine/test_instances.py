@@ -2,7 +2,7 @@
 """What follows from the ends of instances that need no grant (Instances=all), beyond the matrix."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, node_of, on, spec, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, node_of, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.events import UnitSeen
@@ -115,3 +115,12 @@ def test_a_provider_that_is_stopped_as_soon_as_it_was_pulled_in_stays_down() -> 
     synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
     world.run(3 * SEC)
     assert where(world, "db") == ""
+
+
+def test_what_is_upheld_comes_back_after_a_stop_of_all_its_instances() -> None:
+    world = cluster(on("db", "b", instances=None), on("web", "c", upholds="db"))
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(3 * SEC)
+    assert (where(world, "db"), row(world, "db").is_wanted) == ("b", True)
