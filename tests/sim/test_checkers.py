@@ -509,6 +509,18 @@ def test_an_engine_that_acts_on_the_replay_is_caught(monkeypatch: Patch) -> None
         storms(*range(190, 225))()
 
 
+def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_power() -> None:
+    """Seed 63132: the instance that stops has come up after the loss of the other one."""
+    world = cluster(on("db", "a", "b", instances=None), on("web", "c", requires="db", after="db"))
+    world.run(3 * SEC)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "b", "stop", "db")
+    world["a"].power_cut()
+    systemctl(world, "b", "start", "db")
+    systemctl(world, "b", "stop", "db")
+    assert (where(world, "db"), where(world, "web")) == ("", "c")  # as if the loss had come last
+
+
 def test_an_engine_that_does_nothing_is_caught(monkeypatch: Patch) -> None:
     starts_nothing(monkeypatch)
     world = web_on_b_and_db_on_a()

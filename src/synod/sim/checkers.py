@@ -98,6 +98,8 @@ class OrderChecker(Checker):
         self._machines = machines
         self._clock = clock
         self._crashed: dict[UnitName, int] = {}
+        self._lost: dict[tuple[NodeName, UnitName], int] = {}
+        """The same for each instance: that another one comes up brings nobody the news."""
         self._yielded: dict[UnitName, int] = {}
         """Units that went with their node's lease, whether others could be told or not."""
         self._done: dict[UnitName, None] = {}
@@ -151,7 +153,7 @@ class OrderChecker(Checker):
         """Look for the providers of what starts, and note what crashes."""
         if not is_populated:  # also of a unit whose annotation is gone here: elsewhere it may be a provider
             if machine.services.show(unit).active != "deactivating":
-                self._crashed[unit] = self._clock.now
+                self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
             return
         spec = machine.specs.get(unit)
         if spec is None:
@@ -178,6 +180,7 @@ class OrderChecker(Checker):
             self._done[unit] = None
         if new == "active":
             self._crashed.pop(unit, None)
+            self._lost.pop((machine.name, unit), None)
             self._yielded.pop(unit, None)
             if unit.startswith("synod-hold@"):
                 self._held[machine.name, UnitFile(unit=unit).subject] = None
@@ -210,7 +213,7 @@ class OrderChecker(Checker):
         if old != "active" or new == "active" or unit not in machine.specs:
             return
         if new != "deactivating":
-            self._crashed[unit] = self._clock.now
+            self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
             return
         if machine.agent is not None and machine.agent.node.desk.yields(unit):
             self._yielded[unit] = self._clock.now
@@ -220,7 +223,8 @@ class OrderChecker(Checker):
         if is_forced or any(is_active(other, unit) for other in self._machines.values()):
             return
         has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
-        if has_others and self._crashed.get(unit, -NEWS_USEC) + NEWS_USEC > self._clock.now:
+        last_lost = max(self._lost.get((name, unit), -NEWS_USEC) for name in self._machines)
+        if has_others and last_lost + NEWS_USEC > self._clock.now:
             return  # another instance was to carry the dependants
         for other in self._machines.values():
             for name, spec in other.specs.items():
