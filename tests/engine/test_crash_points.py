@@ -286,6 +286,32 @@ def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_called_off_by_
     assert row(world, "web").desired is Desired.STARTED
 
 
+@pytest.mark.parametrize("is_killed_again", [False, True])
+@pytest.mark.parametrize("is_said", [False, True])
+def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_not_called_off(
+    is_said: bool, is_killed_again: bool
+) -> None:
+    """Seeds 42746 and 51879."""
+    world = with_slow_db()
+    start, specs = world.systemctl("c", "start", u("web")), dict(world["c"].specs)
+    world.run(100 * MSEC if is_said else 0)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(100 * MSEC)
+    world["c"].kill_agent()
+    if not is_said:
+        synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    world.run_until(lambda: world["c"].agent is not None, "the agent is back")
+    world["c"].reload({u("db"): specs[u("db")]})
+    world.run(300 * MSEC)
+    assert start.is_done
+    world["c"].reload(specs)
+    if is_killed_again:
+        world["c"].kill_agent()
+    world.network.heal_all()
+    world.run(8 * SEC)
+    assert row(world, "web").desired is Desired.STARTED
+
+
 def test_a_start_that_its_provider_has_cancelled_is_not_called_off_by_the_next_agent() -> None:
     """Seed 17381: the agent dies before it has heard what its own stop of a mirror has done."""
     web = on("web", "c", requires="db slow", after="db slow")

@@ -74,7 +74,11 @@ class Resumption:
 
     def look(self) -> None:
         """Find out which wishes have reached the log, and take those back whose start is gone."""
-        if not (self._found or self._said) or not self._desk.may_judge:
+        if not (self._found or self._said) or not self._desk.are_units_read:
+            return
+        for unit in [unit for unit in (*self._found, *self._said) if unit not in self._desk.specs]:
+            self._disown(unit)
+        if not self._desk.may_judge:
             return
         found, self._found = self._found, []
         for unit in found:
@@ -87,6 +91,17 @@ class Resumption:
                 self._end(unit)  # whoever asks wishes anew
         for unit in [unit for unit in self._said if not self._desk.seen(unit).job]:
             self._call_offs.take_back_unasked(unit, self._said.pop(unit), self._end)
+
+    def _disown(self, unit: UnitName) -> None:
+        """Note that a start goes with its annotation, which may be back before the log is."""
+        memo = self._memos.of(gate_of(unit))
+        if unit in self._said:
+            self._said[unit] = 0
+        if memo.is_said or unit in self._said:
+            self._memos.leave(gate_of(unit), Memo(is_said=True, until=memo.until))
+        else:
+            self._found.remove(unit)
+            self._end(unit)
 
     def _end(self, unit: UnitName) -> None:
         self._memos.leave(gate_of(unit), BLANK)
