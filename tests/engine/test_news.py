@@ -12,6 +12,7 @@ from scenario import (
     becomes,
     behave,
     cluster,
+    node_of,
     on,
     row,
     said,
@@ -25,6 +26,7 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
+from synod.engine.barriers import NOBODY
 from synod.engine.desk import Desk
 from synod.engine.leftovers import Leftovers
 from synod.engine.requests import Drain, Place, StopUnits
@@ -267,3 +269,15 @@ def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> Non
     desk.looked(1)
     leftovers.look(DB.unit)
     assert [leftovers.take(DB.unit), leftovers.take(DB.unit)] == [True, False]
+
+
+def test_two_barriers_of_units_without_a_hold_may_end_with_one_piece_of_news() -> None:
+    """Seed 84692: the end of the first has the second looked at, which is next in the list anyway."""
+    world = cluster(on("db", "a"), on("disk", "a"), on("web", "a", requires="db disk", after="db disk"))
+    systemctl(world, "a", "start", "web")
+    behave(world, "web", linger_usec=3 * SEC)
+    barriers = node_of(world, "a")._parts.barriers
+    for name in ("db", "disk"):
+        barriers.raise_(u(name), NOBODY)
+    world.run(5 * SEC)
+    assert not any(barriers.is_served(u(name)) for name in ("db", "disk"))

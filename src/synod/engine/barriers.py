@@ -304,8 +304,8 @@ class Barriers:
 
     def _serve_further(self, served: _Served) -> None:
         desk = self._desk
-        if served.jobs:
-            return
+        if served.jobs or self._served.get((served.peer, served.unit)) is not served:
+            return  # the end of one barrier may have ended the next of a caller's list
         dependants = self._dependants(served.unit)
         left = [
             name
