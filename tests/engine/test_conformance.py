@@ -142,5 +142,4 @@ def test_it_means_the_same_of_what_runs_everywhere(free: tuple[str, ...], rule: 
     """The log has no grants of such a unit, and no wish unless another one pulls it in."""
     for cell, across in Theatre(rule, "notify", free).play().items():
         found = difference(rule, RECORD[cell.title], across)
-        is_not_upheld = "db" in free and rule.name == "Upholds=" and cell.event.name in ("stop", "crash")
-        assert bool(found) == bool(intended(cell) or is_not_upheld), f"{cell.title}: {found or 'the same'}"
+        assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'the same'}"

@@ -7,6 +7,7 @@ from scenario import MSEC, SEC, behave, cluster, node_of, on, row, spec, synodct
 from synod.base.ids import NodeName
 from synod.engine.events import UnitSeen
 from synod.engine.requests import StartUnits, StopUnits
+from synod.model.spec import Reaction
 from synod.model.unit import LocalUnit
 from synod.sim.world import World
 
@@ -124,3 +125,68 @@ def test_what_is_upheld_comes_back_after_a_stop_of_all_its_instances() -> None:
     synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
     world.run(3 * SEC)
     assert (where(world, "db"), row(world, "db").is_wanted) == ("b", True)
+
+
+def upheld(**keys: object) -> World:
+    world = cluster(on("db", "a", "b", instances=None, **keys), on("web", "c", upholds="db"))
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    return world
+
+
+def after_a_crash(world: World) -> str:
+    world["b"].services.crash(u("db"))
+    world.run(SEC)
+    return where(world, "db")
+
+
+def test_an_instance_is_upheld_as_often_as_it_may_fail_and_anew_after_a_word() -> None:
+    world = upheld(failure_limit=3)
+    assert [after_a_crash(world) for _ in range(3)] == ["ab", "ab", "a"]
+    world["b"].kill_agent()
+    world.run(3 * SEC)
+    assert where(world, "db") == "a"
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    assert after_a_crash(world) == "ab"
+
+
+def test_the_failures_of_an_upheld_instance_expire() -> None:
+    world = upheld(failure_limit=2, failure_expire_usec=500 * MSEC)
+    assert [after_a_crash(world) for _ in range(3)] == ["ab"] * 3
+
+
+def test_an_upheld_instance_whose_start_fails_is_not_tried_without_end() -> None:
+    world = upheld(failure_limit=3)
+    behave(world, "db", "b", failures=1000)
+    after_a_crash(world)
+    world.run(5 * SEC)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("a", 3)
+
+
+def test_the_stop_of_an_upheld_instance_is_no_failure() -> None:
+    world = upheld(failure_limit=0)
+    systemctl(world, "b", "stop", "db")
+    world.run(SEC)
+    assert (where(world, "db"), after_a_crash(world)) == ("ab", "a")
+
+
+def test_an_instance_whose_failure_is_to_be_ignored_is_not_upheld() -> None:
+    assert after_a_crash(upheld(when_failed=Reaction.IGNORE)) == "a"
+
+
+def test_an_instance_is_not_upheld_by_what_was_stopped() -> None:
+    world = upheld()
+    systemctl(world, "c", "stop", "web")
+    assert after_a_crash(world) == "a"
+
+
+def test_an_upheld_instance_that_went_down_with_its_group_waits_for_that() -> None:
+    db = on("db", "b", instances=None, part_of="group", after="group")
+    world = cluster(on("group", "a"), db, on("web", "c", upholds="db"))
+    for node, verb, name in (("a", "start", "group"), ("c", "start", "web"), ("a", "stop", "group")):
+        systemctl(world, node, verb, name)
+        world.run(SEC)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("", 1)
+    systemctl(world, "a", "start", "group")
+    world.run(SEC)
+    assert where(world, "db") == "b"

@@ -13,6 +13,7 @@ from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.gates import Gates
 from synod.engine.memos import Memos
+from synod.engine.upkeep import Upkeep
 from synod.engine.verdict import Judge
 from synod.model import adoption
 from synod.model.command import Desired
@@ -31,12 +32,15 @@ class Everywhere:
         self._barriers = barriers
         self._judge = judge
         self._memos = memos
+        self._upkeep = Upkeep(desk)
         self._wishes: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
         self._asked: dict[int, UnitName] = {}
         """Jobs under way."""
         self.owed: Final = {unit: None for unit, memo in memos.kept.items() if memo.is_owed}
-        """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them."""
+        """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them. And
+        those that Upholds= asks for.
+        """
         self._shut_out: dict[UnitName, None] = {}
         """Starts before which the gate was closed again, and that have not got to it yet."""
         self._held: dict[UnitName, UnitName | None] = {}
@@ -63,6 +67,7 @@ class Everywhere:
         self._follow_start(unit, seen, is_closing=unit in self._desk.gates and not is_open)
         self._gates.set(unit, Grant(instance=0, node=self._desk.me, epoch=EPOCH_NONE), is_open=is_open)
         if self._desk.is_settled and not seen.is_unclear:
+            self._uphold(unit)
             may_start = is_open and self._judge.may_start(unit)
             self._carry_out(unit, handled, is_stopped=is_stopped, may_start=may_start)
             self._go_along(unit, seen)
@@ -76,6 +81,11 @@ class Everywhere:
             del self._shut_out[unit]
             if seen.is_gone and seen.was_skipped:
                 self.owed[unit] = None
+
+    def _uphold(self, unit: UnitName) -> None:
+        """Owe a start for Upholds=, unless the unit has gone down with another one: it returns with that."""
+        if self._upkeep.look(unit) and unit not in self._barriers.paused and not self._judge.is_held(unit):
+            self.owed[unit] = None
 
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
         """Do what was said after the revision ``handled``, or is left from the boot or a barrier."""
