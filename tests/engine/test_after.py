@@ -2,9 +2,10 @@
 """After= without a requirement waits while the earlier unit would have a job on one node, and no longer."""
 
 import pytest
-from scenario import MSEC, SEC, Order, behave, cluster, on, row, systemctl, u, where
+from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits
+from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.world import World
 
 
 @pytest.mark.parametrize("instances", [1, None])
@@ -78,3 +79,54 @@ def test_what_requires_a_unit_waits_for_its_next_try() -> None:
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
     behave(world, "db", failures=1, restart_usec=2 * SEC)
     assert systemctl(world, "c", "start", "web").status == 0
+
+
+def test_an_instance_is_waited_for_while_its_first_start_waits() -> None:
+    world = cluster(on("disk", "a"), on("db", "b", instances=None, after="disk"), on("web", "c", after="db"))
+    behave(world, "disk", start_usec=2 * SEC)
+    order = Order(world)
+    for node, name in (("a", "disk"), ("b", "db"), ("c", "web")):
+        world.systemctl(node, "start", u(name))
+        world.run(300 * MSEC)
+    world.run(3 * SEC)
+    assert order.index("disk active") < order.index("db active") < order.index("web activating")
+
+
+def while_old_stops(key: str, *, instances: int | None = 1, stop_usec: int = 1300 * MSEC) -> World:
+    world = cluster(on("old", "b", instances=instances), on("new", "c", **{key: "old"}, instances=instances))
+    world.run(3 * SEC)
+    behave(world, "old", stop_usec=stop_usec)
+    systemctl(world, "b", "start", "old")
+    synodctl(world, "a", StopUnits(unit=u("old"), is_waiting=False))
+    world.run(200 * MSEC)
+    return world
+
+
+@pytest.mark.parametrize("instances", [1, None])
+@pytest.mark.parametrize("key", ["after", "before"])
+def test_a_stop_goes_before_a_start_whichever_unit_is_the_later_one(key: str, instances: int | None) -> None:
+    world = while_old_stops(key, instances=instances)
+    order = Order(world)
+    start = world.systemctl("c", "start", u("new"))
+    world.run(500 * MSEC)
+    assert "until old.service has stopped" in node_of(world, "c").judge.verdict(u("new")).text
+    assert world.wait(start, 1000 * MSEC).status == 0
+    assert order.index("old inactive") < order.index("new activating")
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_stop_on_a_node_that_is_lost_holds_up_no_start(instances: int | None) -> None:
+    world = while_old_stops("before", instances=instances, stop_usec=60 * SEC)
+    start = world.systemctl("c", "start", u("new"))
+    world.run(SEC)
+    world["b"].power_cut()
+    assert world.wait(start, 10 * SEC).status == 0
+
+
+def test_a_stop_that_is_stuck_holds_up_no_start() -> None:
+    world = cluster(on("old", "b"), on("new", "c", before="old"))
+    behave(world, "old", linger_usec=600 * SEC)
+    systemctl(world, "b", "start", "old")
+    systemctl(world, "b", "stop", "old")
+    assert world.wait(world.systemctl("c", "start", u("new")), 10 * SEC).status == 0
+    assert row(world, "old").grants

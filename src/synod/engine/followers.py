@@ -4,6 +4,8 @@
 The log knows that only of a unit that is to stay down. Of a restart, a move, a shutdown, the fall of a third
 unit or the stop of one instance it is the follower's node that knows, and is asked. Since a follower may as
 well run on, a node that cannot answer holds nothing up.
+
+A start waits for a stop as well, in either order; of that the log is asked.
 """
 
 from typing import Final
@@ -13,7 +15,9 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.desk import Desk
 from synod.engine.fall import falling
 from synod.engine.readiness import Readiness
-from synod.model.command import NodeState
+from synod.model.command import Desired, NodeState
+from synod.model.rows import Row
+from synod.model.state import ALARMS_MAX
 from synod.model.unit import DOWN_JOBS
 
 JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
@@ -48,6 +52,28 @@ def hosts(desk: Desk, readiness: Readiness, units: list[UnitName]) -> list[NodeN
         nodes |= dict.fromkeys(row.reports if is_free else [grant.node for grant in row.grants.values()])
     there = (NodeState.ONLINE, NodeState.LEAVING)
     return [name for name in nodes if readiness.is_heard(name) and desk.state.nodes[name].state in there]
+
+
+def leaving(desk: Desk, unit: UnitName) -> UnitName | None:
+    """Name a unit in any order with this one that somebody has stopped, and that is not down yet.
+
+    A stop goes before a start, whichever of the two comes after the other (systemd.unit(5), After=).
+    """
+    edges, nodes = desk.state.edges, desk.state.nodes
+    for row in map(desk.row, (*edges.after.get(unit, ()), *edges.before.get(unit, ()))):
+        if row.desired is Desired.STOPPED and row.unit != unit:
+            places = [grant.node for grant in row.grants.values()]
+            places += [name for name, state in row.observed.items() if state == "deactivating"]
+            is_there = any(nodes[name].state is NodeState.ONLINE for name in places)
+            if is_there and not _may_be_stuck(desk, row):
+                return row.unit
+    return None
+
+
+def _may_be_stuck(desk: Desk, row: Row) -> bool:
+    """Whether the stop of a unit has raised an alarm, or may have: on one node its job would be over."""
+    since = [alarm for index, alarm in desk.state.alarms if index > row.revision]
+    return len(since) >= ALARMS_MAX or any(alarm.unit == row.unit for alarm in since)
 
 
 def is_on_its_way_down(desk: Desk, unit: UnitName, asked_at: Usec) -> bool:

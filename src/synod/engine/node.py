@@ -312,16 +312,12 @@ class Node:
         self._parts.guard.refresh()
         touched, self.desk.dirty = self.desk.dirty, {}
         edges, parts = self.state.edges, self._parts
-        concerned = (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized)
         parts.clients.touched.update(touched)
         around = dict(touched)
         for unit in touched:
             parts.mirrors.look(unit)
             parts.clients.leftovers.look(unit)
-            for index in (edges.named_by, edges.needed_by, edges.before):
-                around |= {name: None for name in index.get(unit, ()) if parts.judge.matters(unit, name)}
-            for index in concerned:
-                around |= dict.fromkeys(index.get(unit, ()))
+            around |= parts.judge.concerned(unit)
             spec = self.desk.spec(unit)
             pulled_in = spec.pulled_in if spec is not None else ()
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):

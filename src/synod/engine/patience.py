@@ -10,6 +10,7 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.desk import NO_UNIT, Desk
+from synod.engine.followers import leaving
 from synod.engine.verdict import Judge
 
 AGAIN_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -31,18 +32,21 @@ class Patience:
         return self._again_at if self._waiting else None
 
     def look(self, unit: UnitName) -> None:
-        """Note whether a unit waits here for one that it comes after, or the hold of one that is up does."""
+        """Note whether a unit waits here for one in order with it, or the hold of one that is up does."""
         desk = self._desk
         is_here = unit in desk.specs and (desk.grant(unit) is not None or not desk.is_exclusive(unit))
         is_shut = desk.seen(unit).is_down or desk.is_without_hold(unit)
-        is_meant = is_here and is_shut and desk.row(unit).is_due
-        pending = self._judge.pending(unit, self._waiting.get(unit, NO_UNIT)) if is_meant else None
+        is_meant = is_here and is_shut and (desk.row(unit).is_due or desk.seen(unit).is_called)
+        pending = self._awaited(unit) if is_meant else None
         if pending is None:
             self._waiting.pop(unit, None)
             return
         if not self._waiting:
             self._again_at = Usec(desk.now + AGAIN_USEC)
         self._waiting[unit] = pending
+
+    def _awaited(self, unit: UnitName) -> UnitName | None:
+        return self._judge.pending(unit, self._waiting.get(unit, NO_UNIT)) or leaving(self._desk, unit)
 
     def tick(self) -> None:
         """Look at all that wait."""

@@ -190,13 +190,16 @@ class Reporter:
     def _state(self, unit: UnitName) -> str:
         """Return what is told of a unit: it is not down while something is left of it.
 
-        Nor in the middle of a restart, if it has no grant that would tell that it comes again.
+        Nor in the middle of a restart, if it has no grant that would tell that it comes again; nor while
+        its start waits and others come after it, unless that would make it a rival of somebody.
         """
         seen = self._desk.seen(unit)
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
         has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
-        if has_run and seen.is_still and seen.is_called and not self._desk.is_exclusive(unit):
+        edges = self._desk.state.edges
+        is_awaited = has_run or (unit in edges.before and unit not in edges.conflicts)
+        if is_awaited and seen.is_still and seen.is_called and not self._desk.is_exclusive(unit):
             return "activating"
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
 

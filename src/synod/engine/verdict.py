@@ -12,13 +12,15 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
+from synod.engine.delays import delay_on
 from synod.engine.desk import NO_UNIT, Desk
 from synod.engine.fall import ground
+from synod.engine.followers import leaving
 from synod.engine.places import Places
 from synod.engine.readiness import Readiness
 from synod.engine.rivals import left_of, rival_of
 from synod.engine.waiting import NEVER
-from synod.model.command import Desired, NodeState
+from synod.model.command import Desired
 from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.turns import turn_holder
@@ -90,13 +92,24 @@ class Judge:
                 return False
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
-        return not self.pending(unit)
+        return not self.pending(unit) and (is_running or leaving(self._desk, unit) is None)
 
     def _serves(self, name: UnitName, spec: UnitSpec | None, *, is_sure: bool) -> bool:
         is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
         return not is_going and self._readiness.serves(name, spec, is_sure=is_sure)
 
-    def matters(self, provider: UnitName, unit: UnitName) -> bool:
+    def concerned(self, unit: UnitName) -> dict[UnitName, None]:
+        """Name the units for whose start news of this one may make a difference."""
+        edges, found = self._desk.state.edges, dict[UnitName, None]()
+        for index in (edges.named_by, edges.needed_by, edges.before):
+            found |= {name: None for name in index.get(unit, ()) if self._matters(unit, name)}
+        for index in (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized):
+            found |= dict.fromkeys(index.get(unit, ()))
+        if self._desk.row(unit).desired is Desired.STOPPED:
+            found |= {name: None for name in edges.after.get(unit, ()) if not self._desk.gates.get(name)}
+        return found
+
+    def _matters(self, provider: UnitName, unit: UnitName) -> bool:
         """Whether news of a provider is reason to look at a unit, and so at its hundreds of others.
 
         One that serves closes no gate; and behind the open gate of a grant nothing is waited for.
@@ -295,6 +308,8 @@ class Judge:
         waiting = waiting or self._any_provider(unit, path)
         if waiting is not None:
             return waiting
+        if (going := leaving(self._desk, unit)) is not None:
+            return Verdict(Prospect.WAITING, f"{unit} waits until {going} has stopped (After=, Before=)")
         pending = self.pending(unit)
         if pending is not None:
             below = self.verdict(pending, path)
@@ -332,10 +347,8 @@ class Judge:
         row = self._desk.row(unit)
         nodes = sorted(grant.node for grant in row.grants.values())
         for node in nodes:
-            doubt = self._doubt(node, "may be started" if row.is_left_alone else "starts")
-            doubt = doubt or self._news(row, node)
-            if doubt:
-                return Verdict(Prospect.WAITING, f"{unit} is held by {node}, {doubt}")
+            if delay := delay_on(self._desk.state, row, node):
+                return Verdict(Prospect.WAITING, f"{unit} is held by {node}, {delay}")
         if nodes:
             return Verdict(Prospect.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:
@@ -365,33 +378,6 @@ class Judge:
         self._failed[unit] = (row.revision, since)
         prospect = Prospect.HOPELESS if since + FAILURE_USEC <= self._desk.now else Prospect.WAITING
         return Verdict(prospect, f"{unit} has failed on {failed[0]}; start it with: systemctl start {unit}")
-
-    def _doubt(self, node: NodeName, then: str) -> str:
-        """Say why nothing is known of a node that holds grants, and what its unit does elsewhere after that.
-
-        Empty when its agent is there.
-        """
-        row = self._desk.state.nodes[node]
-        match row.state:
-            case NodeState.LOST:
-                told = [alarm.text for index, alarm in self._desk.state.alarms
-                        if alarm.node == node and alarm.unit == NO_UNIT and index > row.since]  # fmt: skip
-                trouble = f": {told[-1]}" if told else ""
-                return f"which is lost; it {then} elsewhere once that is proved to be off{trouble}"
-            case NodeState.UNMANAGED:
-                return "whose agent was stopped; nobody takes its units over"
-            case NodeState.LEAVING:
-                return "which is going down"
-            case _:
-                return ""
-
-    def _news(self, row: Row, node: NodeName) -> str:
-        """Return the last alarm about a unit since a node has its grant, as that it does not end there."""
-        grant = row.grant_on(node)
-        since = grant.epoch if grant is not None else self._desk.state.applied
-        told = [alarm.text for index, alarm in self._desk.state.alarms
-                if (alarm.node, alarm.unit) == (node, row.unit) and index > since]  # fmt: skip
-        return f"which has told: {told[-1]}" if told else ""
 
     def is_stopped_by_a_dependency(self, unit: UnitName) -> bool:
         """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
