@@ -37,6 +37,7 @@ from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import Settings
 from synod.engine.events import BootOver, Event
 from synod.engine.requests import FoundCluster, KeepToken
+from synod.model.unit import DRAIN
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
 from synod.net.tokens import hash_secret, new_token, parse_token
@@ -58,7 +59,6 @@ RETRY_SEC: Final = 1.0
 STORAGE_SEC: Final = 10.0
 """Between two starts with a disk that is full or does not answer: time for an administrator's question."""
 
-DRAIN: Final = UnitName("synod-drain.service")
 LAST_WORDS_SEC: Final = 0.3
 """Between leaving and forgetting: the answer to the client and the last acknowledgements go out."""
 REPLY_SEC: Final = 0.05

@@ -24,6 +24,7 @@ from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
+from synod.engine.restarts import Restarts
 from synod.engine.resumption import Resumption
 from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
@@ -77,6 +78,7 @@ class Clients:
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self.leftovers: Final = Leftovers(desk, mirrors)
+        self.restarts: Final = Restarts(desk, keeper, self.call_offs)
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self._judge_at = NEVER
         self._is_put_off = False
@@ -119,7 +121,7 @@ class Clients:
         request, one.is_early = one.request, False
         if self._resumption.resume(one):
             pass
-        elif isinstance(request, Place) and self.leftovers.is_of_restart(request.unit):
+        elif isinstance(request, Place) and self.restarts.is_at_gate(request.unit):
             one.is_committed = True
         elif self._is_of_own_start(request):
             one.is_committed, one.is_optional = True, self._is_optional(request)

@@ -19,6 +19,7 @@ from synod.engine.keeper import PRIORITY_WARNING, Keeper
 from synod.engine.memos import Memos
 from synod.engine.proposals import Proposals
 from synod.engine.requests import ReleaseHold
+from synod.engine.restarts import Restarts
 from synod.engine.verdict import Judge
 from synod.model.command import Alarm, Desired, Interruption, Wish
 from synod.model.memo import BLANK, Memo
@@ -34,7 +35,7 @@ class Holds:
 
     def __init__(
         self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals,
-        memos: Memos,
+        memos: Memos, restarts: Restarts,
     ) -> None:  # fmt: skip
         self._desk = desk
         self._barriers = barriers
@@ -42,6 +43,7 @@ class Holds:
         self._keeper = keeper
         self._proposals = proposals
         self._memos = memos
+        self._restarts = restarts
         said = (name for name, memo in memos.kept.items() if memo.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
@@ -75,11 +77,20 @@ class Holds:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
                 self._judge_stop(client, request, is_ours=is_ours)
+        for unit in self._restarts.take_ended():
+            self._stop_without_question(unit)
         for hold in [hold for hold in self._said if self._is_over(hold)]:
             del self._said[hold]
             self._memos.leave(hold, BLANK)
         # What is left of the lease is for the stop itself.
         self._let_go([client for client, (unit, _) in self._asking.items() if self._desk.yields(unit)])
+
+    def _stop_without_question(self, unit: UnitName) -> None:
+        """Commit a stop that has ended a restart: the hold has asked for that one, and not again."""
+        is_said = unit in self._keeper.only_here or any(name == unit for name, _ in self._asking.values())
+        if not is_said and self._is_said_here(unit):  # else both jobs had come before its question
+            self._keeper.only_here[unit] = self._desk.row(unit).revision
+            self._commit(unit, lambda: None)
 
     def _is_over(self, hold: UnitName) -> bool:
         seen = self._desk.seen(hold)

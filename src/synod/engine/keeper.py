@@ -63,7 +63,7 @@ class Keeper:
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
         self.undecided: dict[UnitName, None] = {}
-        """Starts that waited when the last agent ended, and may have been called off since."""
+        """Starts that may have been called off: restarts, and what waited when the last agent ended."""
 
     def look(self, unit: UnitName) -> None:
         """Bring one unit of this node nearer to what is wanted."""

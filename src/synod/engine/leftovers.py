@@ -2,8 +2,7 @@
 """Questions that come too late to be a wish: taken for one, they would start what was stopped meanwhile.
 
 PID 1 ends no job because the one that pulled it in is over. So the await of a start of the cluster's own, or
-of one told to an earlier agent, may ask when nothing here is being started any more. And the gate of a
-restart asks when the unit is down, long after the command; its awaits have asked at once.
+of one told to an earlier agent, may ask when nothing here is being started any more.
 """
 
 from collections.abc import Container
@@ -13,7 +12,7 @@ from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.desk import Desk
 from synod.engine.mirrors import Mirrors
-from synod.model.unit import RESTART_JOBS, bound_of, mirror_of
+from synod.model.unit import bound_of, mirror_of
 
 GATE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """How long an await leaves the wish to the gate of whoever needs the provider: asked for alone, and a moment
@@ -29,7 +28,6 @@ class Leftovers:
         self._mirrors = mirrors
         self._targets: dict[UnitName, UnitName] = {}
         """The target that waits for the await of each."""
-        self._restarts: dict[UnitName, None] = {}
         self._wished: dict[UnitName, Usec] = {}
         """When the gate has asked whose wish has pulled in a provider last."""
 
@@ -51,12 +49,7 @@ class Leftovers:
                 self._desk.doubt(self._targets[provider])
 
     def look(self, unit: UnitName) -> None:
-        """Follow the restart of a unit; forget an await for it that is over, or never began."""
-        seen = self._desk.seen(unit)
-        if seen.job in RESTART_JOBS and not seen.is_down:
-            self._restarts[unit] = None
-        elif seen.job not in RESTART_JOBS and seen.job != "start":
-            self._restarts.pop(unit, None)
+        """Forget an await for a unit that is over, or never began."""
         target = self._targets.get(unit)
         if target is not None and not self._desk.is_in_doubt(target) and not self._desk.seen(target).job:
             del self._targets[unit]
@@ -69,12 +62,6 @@ class Leftovers:
     def is_wished(self, provider: UnitName, asked_at: Usec) -> bool:
         """Whether an await came with a gate that has spoken for it: twice would repeat a failed start."""
         return provider in self._wished and abs(self._wished[provider] - asked_at) < GATE_USEC
-
-    def is_of_restart(self, unit: UnitName) -> bool:
-        """Whether the gate that asks now is that of a restart, of a unit that is still to run here."""
-        desk = self._desk
-        may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
-        return unit in self._restarts and may_stay
 
     def take(self, provider: UnitName) -> bool:
         """Return whether the await that asks now is one of them; the next one is not."""

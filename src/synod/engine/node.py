@@ -166,6 +166,7 @@ class Node:
                 self._parts.herald.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
                 self._parts.clients.call_offs.job_dropped(unit)
+                self._parts.clients.restarts.job_dropped(unit, is_late=is_late)
                 self._parts.holds.job_dropped(unit, is_late=is_late)
                 self._parts.keeper.everywhere.job_dropped(unit)
             case (
@@ -317,6 +318,7 @@ class Node:
         for unit in touched:
             parts.mirrors.look(unit)
             parts.clients.leftovers.look(unit)
+            parts.clients.restarts.look(unit)
             around |= parts.judge.concerned(unit)
             spec = self.desk.spec(unit)
             pulled_in = spec.pulled_in if spec is not None else ()

@@ -85,7 +85,9 @@ class Parts:
         self.clients: Final = Clients(
             desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept
         )
-        self.holds: Final = Holds(desk, self.barriers, self.judge, self.keeper, self.proposals, kept)
+        self.holds: Final = Holds(
+            desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts
+        )
         self.orders: Final = Orders(desk, self.readiness)
         self.farewell: Final = Farewell(
             desk, self.proposals, log.hand_over, lambda: desk.me in ledger.electors,

@@ -16,7 +16,8 @@ AUTO_RESTART: Final = "auto-restart"
 RESTART_JOBS: Final = ("restart", "try-restart")
 DOWN_JOBS: Final = ("stop", *RESTART_JOBS)
 """Jobs that take a unit down first, whatever comes after that."""
-
+DRAIN: Final = UnitName("synod-drain.service")
+"""The service whose stop job is the first one of a shutdown."""
 
 _UNCLEAR: Final = "unknown"
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@")

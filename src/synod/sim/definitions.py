@@ -12,9 +12,8 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.guard import FUSE
 from synod.model.memo import Memo, format_memo, parse_memo
 from synod.model.spec import UnitSpec
-from synod.model.unit import bound_of, gate_of, hold_of, mirror_of
+from synod.model.unit import DRAIN, bound_of, gate_of, hold_of, mirror_of
 
-DRAIN: Final = UnitName("synod-drain.service")
 LEASE: Final = "lease"
 GRANT: Final = "grant/"
 UP: Final = "up/"

@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.model.unit import DOWN_STATES, LocalUnit
+from synod.model.unit import DOWN_STATES, DRAIN, LocalUnit
 from synod.sim.clock import Timekeeper
-from synod.sim.definitions import DRAIN, Behaviour, UnitFile, UnitFiles
+from synod.sim.definitions import Behaviour, UnitFile, UnitFiles
 from synod.sim.jobs import Job, Listener, blockers, is_conflicting, is_redundant, merge, pull_in
 from synod.sim.surroundings import Surroundings, Unit, Waiter
 

@@ -1,0 +1,68 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Restarts of this node's units, from the job's first half to the end of its second.
+
+The hold asks once, for the restart. A stop that takes the place of that job asks nobody, and the gate of the
+second half asks long after the command: neither could be told for what it is without this.
+
+A shutdown cancels the job in the same way, and the agent may hear of it later. To take that for a stop would
+keep the unit from being taken over; so PID 1 is asked first, for the drain gets its job at the same moment.
+"""
+
+from synod.base.ids import UnitName
+from synod.base.usec import Usec
+from synod.engine.calloffs import CallOffs
+from synod.engine.desk import Desk
+from synod.engine.keeper import Keeper
+from synod.model.unit import DRAIN, RESTART_JOBS
+
+
+class Restarts:
+    """The units whose restart is under way."""
+
+    def __init__(self, desk: Desk, keeper: Keeper, call_offs: CallOffs) -> None:
+        self._desk = desk
+        self._keeper = keeper
+        self._call_offs = call_offs
+        self._begun: dict[UnitName, Usec] = {}
+        self._dropped: dict[UnitName, tuple[Usec, int]] = {}
+        """Those that were cancelled, until PID 1 has been read: when they began, and the last word then."""
+
+    def look(self, unit: UnitName) -> None:
+        """Follow the job of a unit."""
+        seen = self._desk.seen(unit)
+        if seen.job in RESTART_JOBS and not seen.is_down:
+            self._begun.setdefault(unit, self._desk.now)
+        elif seen.job not in RESTART_JOBS and seen.job != "start":
+            self._begun.pop(unit, None)
+
+    def is_at_gate(self, unit: UnitName) -> bool:
+        """Whether the gate that asks now is that of a restart, of a unit that is still to run here."""
+        desk = self._desk
+        may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
+        return unit in self._begun and may_stay
+
+    def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
+        """Note that a job was dropped; one that has run out of time is nobody's word."""
+        desk, begun = self._desk, self._begun.get(unit)
+        if begun is None or is_late or unit in self._dropped or desk.grant(unit) is None:
+            return
+        if not self._call_offs.has_other_cause(unit, begun):
+            self._dropped[unit] = (begun, desk.row(unit).revision)
+            self._keeper.undecided[unit] = None
+            desk.doubt(unit)
+            desk.doubt(DRAIN)
+
+    def take_ended(self) -> list[UnitName]:
+        """Return, once, the units that stay down because somebody has ended their restart."""
+        desk, ended = self._desk, list[UnitName]()
+        for unit in list(self._dropped):
+            if desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN):
+                continue
+            (begun, revision), seen = self._dropped.pop(unit), desk.seen(unit)
+            self._keeper.undecided.pop(unit, None)
+            desk.touch([unit])
+            is_off = seen.job == "stop" or (not seen.job and (seen.is_down or seen.active == "deactivating"))
+            is_word = desk.seen(DRAIN).is_up and not self._call_offs.has_other_cause(unit, begun)
+            if is_off and is_word and revision == desk.row(unit).revision and seen.load != "masked":
+                ended.append(unit)
+        return ended

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A restart that somebody ends before it is over leaves its unit down, as on one node."""
+
+from itertools import product
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
+
+from synod.engine.events import JobDropped
+from synod.engine.farewell import Farewell
+from synod.engine.requests import StartUnits
+from synod.model.command import Desired
+from synod.sim.world import World
+
+FIRST_HALF, SECOND_HALF = 100 * MSEC, 600 * MSEC
+
+
+def in_a_restart(usec: int) -> World:
+    """Return a cluster in which the second half of the restart of web has to wait for another unit."""
+    web = on("web", "c", after="slow db", requires="db")
+    world = cluster(on("slow", "a"), on("db", "b"), web, on("part", "b", part_of="web"))
+    world.run(3 * SEC)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "b", "start", "part")
+    behave(world, "slow", start_usec=3 * SEC)
+    behave(world, "web", stop_usec=300 * MSEC)
+    world.systemctl("a", "start", u("slow"))
+    world.run(200 * MSEC)
+    world.systemctl("c", "restart", u("web"))
+    world.run(usec)
+    return world
+
+
+def tell_of_the_job(world: World, *, is_late: bool = False) -> None:
+    """Do as PID 1 does for every job; the simulator does it for those that systemctl ends."""
+    agent = world["c"].agent
+    assert agent is not None
+    agent.step(JobDropped(unit=u("web"), is_late=is_late))
+
+
+@pytest.mark.parametrize(
+    ("verb", "usec"), [("stop", 0), *product(("stop", "cancel"), (FIRST_HALF, SECOND_HALF))]
+)
+def test_it_is_a_stop_of_the_unit_and_of_its_parts(verb: str, usec: int) -> None:
+    world = in_a_restart(usec)
+    systemctl(world, "c", verb, "web")
+    world.run(6 * SEC)
+    assert (where(world, "web") + where(world, "part"), row(world, "web").desired) == ("", Desired.STOPPED)
+
+
+@pytest.mark.parametrize("usec", [FIRST_HALF, SECOND_HALF])
+def test_a_later_start_counts(usec: int) -> None:
+    world = in_a_restart(usec)
+    systemctl(world, "c", "stop", "web")
+    world.run(200 * MSEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    assert where(world, "web") == "c"
+
+
+@pytest.mark.parametrize("usec", [FIRST_HALF, SECOND_HALF])
+def test_a_shutdown_that_ends_it_is_no_stop(monkeypatch: pytest.MonkeyPatch, usec: int) -> None:
+    """The agent hears of the job before it hears of the shutdown."""
+    world = in_a_restart(usec)
+    monkeypatch.setattr(Farewell, "shutdown_begun", lambda _: None)
+    world["c"].services.shut_down(lambda: None)
+    tell_of_the_job(world)
+    world.run(SEC)
+    assert row(world, "web").desired is Desired.STARTED
+
+
+def test_a_job_timeout_that_ends_it_is_no_stop() -> None:
+    world = in_a_restart(SECOND_HALF)
+    world["c"].services.run("cancel", u("web"), lambda _: None)
+    tell_of_the_job(world, is_late=True)
+    world.run(6 * SEC)
+    assert where(world, "web") == "c"
+
+
+def test_a_restart_that_is_cancelled_before_the_unit_has_begun_to_stop_leaves_it_running() -> None:
+    world = cluster(on("db", "c"), on("web", "b", requires="db", after="db"))
+    systemctl(world, "b", "start", "web")
+    behave(world, "web", stop_usec=SEC)
+    world.systemctl("c", "restart", u("db"))
+    world.run(300 * MSEC)
+    systemctl(world, "c", "cancel", "db")
+    world.run(5 * SEC)
+    assert (where(world, "db"), row(world, "db").desired) == ("c", Desired.STARTED)
+
+
+def test_the_restart_of_a_provider_that_ends_it_is_no_stop() -> None:
+    world = in_a_restart(SECOND_HALF)
+    world.systemctl("b", "restart", u("db"))
+    world.run_until(lambda: not world["c"].services.job_of(u("web")), "its mirror takes the job along")
+    tell_of_the_job(world)
+    world.run(6 * SEC)
+    assert where(world, "web") == "c"
