@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units of this node that wait for what they come after, and the next look at them.
+"""Units of this node that wait for the start or the stop of another one, and the next look at them.
 
 Whether that is still on its way may hang on units that are further away than a change touches: it waits for
 a provider, and that one for another that was just stopped. So who waits asks again.
