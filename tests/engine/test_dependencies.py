@@ -23,7 +23,6 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share, split_share
-from synod.engine.events import JobDropped
 from synod.engine.requests import Drain, ReleaseHold, StartUnits, StopUnits
 from synod.model.command import Desired
 from synod.model.shares import Share
@@ -531,9 +530,7 @@ def test_a_start_that_takes_too_long_is_a_failure_for_others() -> None:
     behave(world, "db", start_usec=2 * SEC)
     world.systemctl("a", "start", u("db"))
     world.run(SEC)
-    agent = world["a"].agent
-    assert agent is not None
-    agent.step(JobDropped(unit=u("db"), is_late=True))
+    world["a"].services.time_out(u("db"))
     world.run(5 * SEC)
     assert places(world) == ("a", "b")
 

@@ -6,7 +6,6 @@ from itertools import product
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
-from synod.engine.events import JobDropped
 from synod.engine.farewell import Farewell
 from synod.engine.requests import StartUnits
 from synod.model.command import Desired
@@ -29,13 +28,6 @@ def in_a_restart(usec: int) -> World:
     world.systemctl("c", "restart", u("web"))
     world.run(usec)
     return world
-
-
-def tell_of_the_job(world: World, *, is_late: bool = False) -> None:
-    """Do as PID 1 does for every job; the simulator does it for those that systemctl ends."""
-    agent = world["c"].agent
-    assert agent is not None
-    agent.step(JobDropped(unit=u("web"), is_late=is_late))
 
 
 @pytest.mark.parametrize(
@@ -63,15 +55,13 @@ def test_a_shutdown_that_ends_it_is_no_stop(monkeypatch: pytest.MonkeyPatch, use
     world = in_a_restart(usec)
     monkeypatch.setattr(Farewell, "shutdown_begun", lambda _: None)
     world["c"].services.shut_down(lambda: None)
-    tell_of_the_job(world)
     world.run(SEC)
     assert row(world, "web").desired is Desired.STARTED
 
 
 def test_a_job_timeout_that_ends_it_is_no_stop() -> None:
     world = in_a_restart(SECOND_HALF)
-    world["c"].services.run("cancel", u("web"), lambda _: None)
-    tell_of_the_job(world, is_late=True)
+    world["c"].services.time_out(u("web"))
     world.run(6 * SEC)
     assert where(world, "web") == "c"
 
@@ -91,6 +81,5 @@ def test_the_restart_of_a_provider_that_ends_it_is_no_stop() -> None:
     world = in_a_restart(SECOND_HALF)
     world.systemctl("b", "restart", u("db"))
     world.run_until(lambda: not world["c"].services.job_of(u("web")), "its mirror takes the job along")
-    tell_of_the_job(world)
     world.run(6 * SEC)
     assert where(world, "web") == "c"

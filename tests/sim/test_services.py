@@ -38,6 +38,12 @@ class Bench:
     def changed(self, unit: UnitName) -> None:
         pass
 
+    def job_new(self, unit: UnitName) -> None:
+        pass
+
+    def job_removed(self, unit: UnitName, result: str) -> None:
+        pass
+
     def ask(self, waiter: Waiter) -> None:
         self.waiters.append(waiter)
 

@@ -27,6 +27,9 @@ from synod.sim.services import ServiceManager
 from synod.sim.surroundings import Waiter
 from synod.wire.messages import decode_message, encode_message
 
+FENCE_USEC: Final = 1500 * USEC_PER_MSEC
+"""What a fence device takes at most."""
+
 _FileEffect = (
     effects.WriteGrant
     | effects.RemoveGrant
@@ -73,6 +76,8 @@ class Machine(Protocol):
     """Carries questions to the service that keeps the log, if one does."""
     log_closed: Callable[[effects.LogClosed], None]
     """Takes this node to the next log."""
+    switch_off: Callable[[NodeName], None]
+    """What a fence device that works does to its target."""
     incarnation: str
     is_reexecuting: bool
     """Whether PID 1 takes no calls, and tells nothing."""
@@ -86,9 +91,6 @@ class Machine(Protocol):
 
     def feed_fuse(self) -> None:
         """Put off the reset."""
-
-    def fence(self, order: int, target: NodeName) -> None:
-        """Switch another machine off by a device."""
 
 
 class Agent:
@@ -308,7 +310,7 @@ class Agent:
             case effects.FeedFuse(until=until):
                 self._later(self._dice.below(3 * USEC_PER_MSEC), lambda: self._feed_fuse(until))
             case effects.Fence(order=order, target=target):
-                machine.fence(order, target)
+                self._fence(order, target)
             case effects.Reincarnated(boot=boot):
                 machine.incarnation = boot
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
@@ -317,6 +319,20 @@ class Agent:
                 pass  # nothing here triggers units
             case _:
                 self._put_file(effect)
+
+    def _fence(self, order: int, target: NodeName) -> None:
+        """Use the fence device, if there is one; it does its work whatever becomes of the agent."""
+        behaviour = self.machine.devices.get(target, "fails")
+
+        def report() -> None:
+            if behaviour == "works":
+                self.machine.switch_off(target)
+            if self.is_alive:
+                text = "off" if behaviour == "works" else "the device failed"
+                self.step(events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text))
+
+        if behaviour != "hangs":
+            self._clock.after(self._dice.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
 
     def _feed_fuse(self, until: int) -> None:
         if self._clock.now <= until and not self.machine.is_reexecuting:

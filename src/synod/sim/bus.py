@@ -15,7 +15,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine import effects, events
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
-from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of, unclear
+from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of, subject_of, unclear
 from synod.sim.clock import Dice, Timekeeper
 from synod.sim.services import ServiceManager
 
@@ -127,6 +127,17 @@ class Bus:
             self.read(unit)
 
         self._later(self._dice.below(USEC_PER_MSEC), read)
+
+    def job_new(self, unit: UnitName) -> None:
+        """Tell of any job of a gate, whoever has asked for it."""
+        if unit.startswith("synod-gate@") and not self._host.is_reexecuting:
+            self.hear(events.GateQueued(unit=subject_of(unit)))
+
+    def job_removed(self, unit: UnitName, result: str) -> None:
+        """Tell of any job that was too slow, or cancelled: by systemctl, another job, or a shutdown."""
+        self.signal(unit)
+        if result in ("canceled", "timeout") and unit in self._watched and not self._host.is_reexecuting:
+            self.hear(events.JobDropped(unit=unit, is_late=result == "timeout"))
 
     def _wanted(self) -> dict[UnitName, None]:
         wanted: dict[UnitName, None] = {FUSE: None}

@@ -49,6 +49,19 @@ def is_redundant(verb: str, active: str) -> bool:
     return (verb == "start" and active == "active") or (verb == "stop" and active in DOWN_STATES)
 
 
+def outcome(job: Job, active: str) -> tuple[str, bool]:
+    """Return the result that a new ActiveState gives a job, if any, and whether the job explains it."""
+    if job.verb == "start":
+        if active == "active":
+            return "done", True
+        if job.is_running and active in DOWN_STATES:
+            return "failed" if active == "failed" else "done", False
+        return "", not job.is_running or active == "activating"
+    if active in DOWN_STATES:
+        return "done", True
+    return ("failed", False) if job.is_running and active != "deactivating" else ("", True)
+
+
 def pull_in(
     plan: dict[UnitName, str],
     files: UnitFiles,

@@ -32,8 +32,6 @@ HANG_USEC: Final = 10 * USEC_PER_SEC
 """WatchdogSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """How long news of PID 1 are under way at most, on a machine that is not busy."""
-FENCE_USEC: Final = 1500 * USEC_PER_MSEC
-"""What a fence device takes at most."""
 BOOT_PATIENCE_USEC: Final = 5 * USEC_PER_SEC
 """How long a waiter tries to reach the agent while the machine boots (safety rule 4.3)."""
 
@@ -335,6 +333,16 @@ class Machine:
         if self.agent is not None:
             self.agent.bus.signal(unit)
 
+    def job_new(self, unit: UnitName) -> None:
+        """Pass on that PID 1 has a new job."""
+        if self.agent is not None:
+            self.agent.bus.job_new(unit)
+
+    def job_removed(self, unit: UnitName, result: str) -> None:
+        """Pass on that a job has ended."""
+        if self.agent is not None:
+            self.agent.bus.job_removed(unit, result)
+
     def moved(self, unit: UnitName, old: str, new: str) -> None:
         """Pass a change of state on."""
         if unit == FUSE and new == "active":
@@ -372,24 +380,6 @@ class Machine:
     def opened(self, unit: UnitName) -> None:
         """Pass on that a gate was opened."""
         self._watch.opened(self, unit)
-
-    # Fence devices
-
-    def fence(self, order: int, target: NodeName) -> None:
-        """Use the fence device, if there is one."""
-        agent, behaviour = self.agent, self.devices.get(target, "fails")
-
-        def report() -> None:
-            if behaviour == "works":
-                self.switch_off(target)
-            if self.agent is agent and agent is not None:
-                text = "off" if behaviour == "works" else "the device failed"
-                agent.step(
-                    events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text)
-                )
-
-        if behaviour != "hangs":
-            self.clock.after(self.dice.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
 
     # Waiters
 

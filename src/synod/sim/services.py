@@ -14,7 +14,7 @@ from synod.base.ids import UnitName
 from synod.model.unit import DOWN_STATES, DRAIN, LocalUnit
 from synod.sim.clock import Timekeeper
 from synod.sim.definitions import Behaviour, UnitFile, UnitFiles
-from synod.sim.jobs import Job, Listener, blockers, is_conflicting, is_redundant, merge, pull_in
+from synod.sim.jobs import Job, Listener, blockers, is_conflicting, is_redundant, merge, outcome, pull_in
 from synod.sim.surroundings import Surroundings, Unit, Waiter
 
 _UP: Final = ("active", "activating")
@@ -131,6 +131,11 @@ class ServiceManager:
             self._fail(unit)
             self._settle()
 
+    def time_out(self, unit: UnitName) -> None:
+        """End a unit's job as JobTimeoutSec= does; what it has begun goes on."""
+        self._finish(self._jobs[unit], "timeout")
+        self._settle()
+
     def exited(self, waiter: Waiter, status: int) -> None:
         """Note that a waiter's process ended."""
         known = self._unit(waiter.unit)
@@ -173,6 +178,7 @@ class ServiceManager:
             job = None
         if job is None:
             self._jobs[unit] = Job(unit, verb)
+            self._around.job_new(unit)
         else:
             merged = merge(job.verb, verb)
             if merged != job.verb:
@@ -228,7 +234,7 @@ class ServiceManager:
         if self._jobs.get(job.unit) is not job:
             return
         del self._jobs[job.unit]
-        self._around.changed(job.unit)
+        self._around.job_removed(job.unit, result)
         for listener in job.listeners:
             listener(result)
         if result != "done" and is_recursive and job.verb == "start":
@@ -409,22 +415,8 @@ class ServiceManager:
         is_expected = False
         if job is not None:
             job.is_put_off = False
-            is_expected = self._judge(job, active)
+            result, is_expected = outcome(job, active)
+            if result:
+                self._finish(job, result)
         if not is_expected and old in _UP and active not in _UP:
             self._bound |= dict.fromkeys(self._files.reverse(name).bound_by)
-
-    def _judge(self, job: Job, active: str) -> bool:
-        """Finish a job that the new state finishes; return whether the job explains the state."""
-        if job.verb == "start":
-            if active == "active":
-                self._finish(job, "done")
-            elif job.is_running and active != "activating":
-                if active in DOWN_STATES:
-                    self._finish(job, "failed" if active == "failed" else "done")
-                return False
-        elif active in DOWN_STATES:
-            self._finish(job, "done")
-        elif job.is_running and active != "deactivating":
-            self._finish(job, "failed")
-            return False
-        return True

@@ -32,6 +32,12 @@ class Surroundings(Protocol):
     def changed(self, unit: UnitName) -> None:
         """Take note of a signal: a unit's state, job or cgroup changed."""
 
+    def job_new(self, unit: UnitName) -> None:
+        """Take note of the signal JobNew."""
+
+    def job_removed(self, unit: UnitName, result: str) -> None:
+        """Take note of the signal JobRemoved, which is a change of the unit as well."""
+
     def ask(self, waiter: Waiter) -> None:
         """Let a waiter's process run."""
 

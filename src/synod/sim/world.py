@@ -172,12 +172,7 @@ class World:
         if machine.is_reexecuting:
             self._answer(call, 1, "the service manager does not answer")
         elif machine.is_on:
-            is_replaced = verb == "stop" and machine.services.job_of(UnitName(unit)) not in ("", "stop")
             machine.services.run(verb, UnitName(unit), done)
-            if (verb == "cancel" or is_replaced) and machine.agent is not None:
-                machine.agent.step(events.JobDropped(unit=UnitName(unit), is_late=False))
-            elif verb == "start" and machine.agent is not None:
-                machine.agent.step(events.GateQueued(unit=UnitName(unit)))
         else:
             self._answer(call, 255, "no power")
         return call
