@@ -55,6 +55,30 @@ def start_and_stop() -> None:
     systemctl(world, "a", "stop", "db")
 
 
+def two_that_are_only_ordered() -> World:
+    world = cluster(on("db", "a"), on("web", "b", after="db"))
+    behave(world, "db", start_usec=SEC)
+    behave(world, "web", stop_usec=SEC)
+    world.run(3 * SEC)
+    return world
+
+
+def start_while_an_earlier_one_starts() -> None:
+    world = two_that_are_only_ordered()
+    world.systemctl("a", "start", u("db"))
+    world.run(400 * MSEC)
+    systemctl(world, "b", "start", "web")
+
+
+def stop_while_a_later_one_restarts() -> None:
+    world = two_that_are_only_ordered()
+    systemctl(world, "a", "start", "db")
+    systemctl(world, "b", "start", "web")
+    world.systemctl("b", "restart", u("web"))
+    world.run(400 * MSEC)
+    systemctl(world, "a", "stop", "db")
+
+
 def stop_of_what_moves_by_starting_first() -> None:
     """Nothing has crashed: that it may have a second copy at times excuses nothing."""
     world = cluster(on("db", "a", starts_first=True), on("web", "b", requires="db", after="db"))
@@ -256,6 +280,14 @@ def serves_barriers_without_waiting(patch: Patch) -> None:
 
 def opens_gates_before_providers_are_up(patch: Patch) -> None:
     patch.setattr(Judge, "may_start", lambda self, unit, is_running=False: True)
+
+
+def waits_for_no_earlier_start(patch: Patch) -> None:
+    patch.setattr(Judge, "_has_job", lambda self, unit: False)
+
+
+def waits_for_no_later_stop(patch: Patch) -> None:
+    patch.setattr(Barriers, "_awaits_followers", lambda self, served: False)
 
 
 def takes_providers_for_up(patch: Patch) -> None:
@@ -466,6 +498,8 @@ def commits_alone(patch: Patch) -> None:
         (opens_gates_before_providers_are_up, start_after_a_crash, "I3 start"),
         (takes_providers_for_up, start_and_stop, "I3 start"),
         (exports_before_the_unit_is_up, start_and_stop, "I3 start"),
+        (waits_for_no_earlier_start, start_while_an_earlier_one_starts, "I3 start: .* before"),
+        (waits_for_no_later_stop, stop_while_a_later_one_restarts, "I3 stop: .* before"),
         (starts_beside_what_conflicts, one_after_the_other, "I1 conflict"),
         (releases_before_the_cgroup_is_empty, stop_with_processes_left, "I[12] "),
         (keeps_grants_over_a_reboot, reboots_of_a_node_that_lost_its_unit, "I[12] "),

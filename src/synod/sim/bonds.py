@@ -10,17 +10,15 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.base.usec import USEC_PER_SEC
 from synod.engine.effects import Effect
-from synod.sim.checkers import Checker, Machines, is_active
+from synod.sim.checkers import STILL_USEC, Checker, Machines, is_active
 from synod.sim.clock import Clock
 from synod.sim.machine import Machine
 from synod.sim.violation import ViolationError
 
 BOUND_USEC: Final = 9 * USEC_PER_SEC
 """A loss is noticed, agreed on, and the unit is asked to stop; then its stop job counts."""
-STILL_USEC: Final = 500 * USEC_PER_MSEC
-"""A node that has not done anything for this long stood still: it knows nothing of that time."""
 
 
 @dataclass(frozen=True, slots=True)

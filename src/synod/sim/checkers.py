@@ -27,6 +27,8 @@ from synod.sim.violation import ViolationError
 
 NEWS_USEC: Final = 10 * USEC_PER_SEC
 """How long the news of a lost provider may take to reach everyone: silence, an election, silence again."""
+STILL_USEC: Final = 500 * USEC_PER_MSEC
+"""A node that has not done anything for this long stood still: it knows nothing of that time."""
 ANSWER_USEC: Final = 100 * USEC_PER_MSEC
 """How long the answer to a hold, and what PID 1 does with it, may take."""
 

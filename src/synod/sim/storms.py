@@ -229,6 +229,28 @@ def draw_readings(dice: Dice, world: World) -> None:
             machine.files.reading_usec = dice.pick((0, 300, 1000, 3000, 8000)) * USEC_PER_MSEC
 
 
+def draw_overlap(dice: Dice, world: World) -> list[Deed]:
+    """Draw jobs of two units that are only ordered, each begun while the other's may be under way.
+
+    Deeds that are drawn one by one hardly ever meet like that.
+    """
+    specs = world.specs.values()
+    pairs = [(name, one.unit) for one in specs for name in one.after if name not in one.needed]
+    if not pairs or not dice.chance(0.4):
+        return []
+    (earlier, later), names, downs = dice.pick(pairs), tuple(world.machines), ("stop", "restart")
+    steps = (
+        (1000, "start", earlier),
+        (dice.between(1, 800), "start", later),
+        (3000, dice.pick(downs), later),
+        (dice.between(1, 800), dice.pick(downs), earlier),
+    )
+    return [
+        Deed(msec * USEC_PER_MSEC, verb, node=dice.pick(names), unit=unit, other=names[0], amount=0)
+        for msec, verb, unit in steps
+    ]
+
+
 def make_storm(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeNode = Node) -> Storm:
     """Draw a world and a schedule, of which only some deeds are ``kept``."""
     dice = Dice("storm", seed)
@@ -263,6 +285,9 @@ def make_storm(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeN
         )
         for _ in range(dice.between(10, 45))
     ]
+    overlap = dice.fork("overlap")
+    place = overlap.below(4)  # early: later on there is seldom peace
+    deeds[place:place] = draw_overlap(overlap, world)
     rest_usec = dice.pick((SHORT_REST_USEC, SHORT_REST_USEC, SHORT_REST_USEC, LONG_REST_USEC))
     room = dice.fork("memory")
     is_scarce = any(spec.uses for spec in world.specs.values())

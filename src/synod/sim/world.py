@@ -25,6 +25,7 @@ from synod.sim.exclusive import GrantChecker
 from synod.sim.leases import LeaseChecker
 from synod.sim.machine import Machine, MakeNode
 from synod.sim.network import Network
+from synod.sim.sequence import SequenceChecker
 from synod.sim.violation import StuckError
 
 PORT: Final = 7000
@@ -77,6 +78,7 @@ class World:
             self.log,
             CopiesChecker(self.machines),
             OrderChecker(self.machines, self.clock),
+            SequenceChecker(self.machines, self.clock),
             BondChecker(self.machines, self.clock),
             self.grants,
             LeaseChecker(self.machines, self.clock),
