@@ -4,11 +4,28 @@
 from itertools import product
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
+from scenario import (
+    MSEC,
+    SEC,
+    behave,
+    cluster,
+    node_of,
+    on,
+    premise,
+    row,
+    said,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
 from synod.engine.farewell import Farewell
-from synod.engine.requests import StartUnits
+from synod.engine.requests import MoveTo, StartUnits
 from synod.model.command import Desired
+from synod.model.unit import DRAIN
 from synod.sim.world import World
 
 FIRST_HALF, SECOND_HALF = 100 * MSEC, 600 * MSEC
@@ -83,3 +100,23 @@ def test_the_restart_of_a_provider_that_ends_it_is_no_stop() -> None:
     world.run_until(lambda: not world["c"].services.job_of(u("web")), "its mirror takes the job along")
     world.run(6 * SEC)
     assert where(world, "web") == "c"
+
+
+def test_a_word_that_comes_while_the_agent_finds_out_what_has_ended_it_brings_the_unit_back() -> None:
+    world = cluster(on("web", "c"))
+    world.run(3 * SEC)
+    systemctl(world, "c", "start", "web")
+    behave(world, "web", stop_usec=SEC)
+    world["c"].news_usec = 200 * MSEC
+    world.systemctl("c", "restart", u("web"))
+    world.run(500 * MSEC)
+    world.systemctl("c", "stop", u("web"))
+    desk = node_of(world, "c").desk
+    world.run_until(lambda: desk.is_in_doubt(DRAIN), "the agent has heard of the job")
+    revision = desk.row(u("web")).revision
+    world.synodctl("a", MoveTo(unit=u("web"), node=NodeName("c")))
+    world.run_until(lambda: desk.row(u("web")).revision > revision, "the word has come")
+    premise(desk.is_in_doubt(DRAIN) or desk.is_in_doubt(u("web")), "the log is faster than PID 1")
+    world.run(4 * SEC)
+    assert (where(world, "web"), row(world, "web").desired) == ("c", Desired.STARTED)
+    assert said(world["c"], MessageId.WISH_DROPPED, "web")

@@ -77,20 +77,20 @@ class Holds:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
                 self._judge_stop(client, request, is_ours=is_ours)
-        for unit in self._restarts.take_ended():
-            self._stop_without_question(unit)
+        for unit, revision in self._restarts.take_ended().items():
+            self._stop_without_question(unit, revision)
         for hold in [hold for hold in self._said if self._is_over(hold)]:
             del self._said[hold]
             self._memos.leave(hold, BLANK)
         # What is left of the lease is for the stop itself.
         self._let_go([client for client, (unit, _) in self._asking.items() if self._desk.yields(unit)])
 
-    def _stop_without_question(self, unit: UnitName) -> None:
+    def _stop_without_question(self, unit: UnitName, revision: int) -> None:
         """Commit a stop that has ended a restart: the hold has asked for that one, and not again."""
         is_said = unit in self._keeper.only_here or any(name == unit for name, _ in self._asking.values())
         if not is_said and self._is_said_here(unit):  # else both jobs had come before its question
-            self._keeper.only_here[unit] = self._desk.row(unit).revision
-            self._commit(unit, lambda: None)
+            self._keeper.only_here[unit] = revision
+            self._commit(unit, revision, lambda: None)
 
     def _is_over(self, hold: UnitName) -> bool:
         seen = self._desk.seen(hold)
@@ -111,7 +111,7 @@ class Holds:
         is_wish = is_wish and hold_of(unit) not in self._said
         if is_wish and spec.is_exclusive and self._is_said_here(unit):
             self._asking[client] = (unit, Usec(self._desk.now + COMMIT_USEC))
-            self._commit(unit, self._answered(client, unit))
+            self._commit(unit, self._desk.row(unit).revision, self._answered(client, unit))
         else:
             self._tell_interruption(request)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
@@ -155,9 +155,7 @@ class Holds:
 
         return answered
 
-    def _commit(self, unit: UnitName, answered: Callable[[], None]) -> None:
-        revision = self._desk.row(unit).revision
-
+    def _commit(self, unit: UnitName, revision: int, answered: Callable[[], None]) -> None:
         def settled(change: Change | None) -> None:
             if not self._is_over(hold_of(unit)):
                 self._said[hold_of(unit)] = None

@@ -52,9 +52,9 @@ class Restarts:
             desk.doubt(unit)
             desk.doubt(DRAIN)
 
-    def take_ended(self) -> list[UnitName]:
-        """Return, once, the units that stay down because somebody has ended their restart."""
-        desk, ended = self._desk, list[UnitName]()
+    def take_ended(self) -> dict[UnitName, int]:
+        """Return, once, the units whose restart somebody has ended, with their revision at that time."""
+        desk, ended = self._desk, dict[UnitName, int]()
         for unit in list(self._dropped):
             if desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN):
                 continue
@@ -63,6 +63,6 @@ class Restarts:
             desk.touch([unit])
             is_off = seen.job == "stop" or (not seen.job and (seen.is_down or seen.active == "deactivating"))
             is_word = desk.seen(DRAIN).is_up and not self._call_offs.has_other_cause(unit, begun)
-            if is_off and is_word and revision == desk.row(unit).revision and seen.load != "masked":
-                ended.append(unit)
+            if is_off and is_word and seen.load != "masked":
+                ended[unit] = revision
         return ended
