@@ -12,6 +12,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.effects import Effect
 from synod.model.unit import hold_of, subject_of
+from synod.sim.agent import Agent
 from synod.sim.checkers import STILL_USEC, Checker, Machines, is_active
 from synod.sim.clock import Clock
 from synod.sim.machine import Machine
@@ -27,7 +28,7 @@ TOUCH_USEC: Final = 500 * USEC_PER_MSEC
 class _Peace:
     """A time in which one agent has been at work, with a quorum and the same peers."""
 
-    agent: object
+    agent: Agent
     peers: frozenset[NodeName]
     since: int
     until: int
