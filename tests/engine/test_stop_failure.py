@@ -395,3 +395,18 @@ def test_what_ran_on_is_up_again_when_its_node_has_missed_the_provider_s_return(
     world.run(15 * SEC)
     world.network.heal_all()
     becomes(world, lambda: node_of(world, "c").readiness.is_up(u("web")), "web is up for others")
+
+
+@pytest.mark.parametrize("node", "ab")
+def test_a_restart_whose_stop_fails_does_not_hold_up_the_earlier_unit_that_goes_with_it(node: str) -> None:
+    """Seed 12298: each waited for the other, the one to be down and the other one to be up again."""
+    world = cluster(on("db", node), on("web", "a", after="db", propagates_stop_to="db"))
+    systemctl(world, "a", "start", "db")
+    systemctl(world, "a", "start", "web")
+    world.run(SEC)
+    behave(world, "web", stuck=1)
+    assert systemctl(world, "a", "restart", "web").status != 0
+    world.run(10 * SEC)
+    assert not any(machine.services.is_busy() for machine in world.machines.values())
+    assert (where(world, "db"), where(world, "web")) == (node, "a")
+    assert node_of(world, "c").readiness.is_up(u("web"))

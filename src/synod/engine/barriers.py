@@ -101,6 +101,10 @@ class Barriers:
         """Whether a provider on this node is about to go down."""
         return unit in self._own
 
+    def is_for_a_restart(self, unit: UnitName) -> bool:
+        """Whether a unit's barrier is raised, and not for a stop."""
+        return unit in self._own and self._own[unit].is_restart
+
     def is_served(self, unit: UnitName) -> bool:
         """Whether this node is stopping what depends on a provider."""
         return any(served.unit == unit for served in self._served.values())
@@ -205,8 +209,7 @@ class Barriers:
 
     def _is_restarted_by(self, unit: UnitName, name: UnitName) -> bool:
         """Whether one unit restarts because of another one, as the node of either knows."""
-        own = self._own.get(name)
-        is_head = own is not None and own.is_restart and unit in earlier(self._desk, name)
+        is_head = self.is_for_a_restart(name) and unit in earlier(self._desk, name)
         return is_head or (unit, name) in self._restarts.values()
 
     def announced(self, peer: NodeName) -> None:

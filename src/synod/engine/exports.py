@@ -33,13 +33,16 @@ class Exports:
         grant = desk.grant(unit)
         is_ours = desk.is_settled and spec is not None and (grant is not None or not spec.is_exclusive)
         is_held = hold.is_up  # also while it passes a reload on
-        if is_ours and seen.is_up and hold.active in DOWN_STATES and not hold.job:
+        is_bare = seen.is_up and hold.active in DOWN_STATES and not hold.job
+        if is_ours and is_bare:
             is_coming = desk.is_being_started(unit)  # and the hold with it
             if unit not in self._holds and unit in desk.gates and not is_coming and not desk.is_stopping:
                 self._holds[unit] = desk.run("start", hold_of(unit))
         if is_held or not seen.is_up or unit not in desk.gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
-        if seen.is_up and (is_held or unit in desk.defiant):
+        # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
+        is_over = is_bare and not seen.job and self._barriers.is_for_a_restart(unit)
+        if is_over or (seen.is_up and (is_held or unit in desk.defiant)):
             self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
         is_going = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
