@@ -555,6 +555,22 @@ def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_p
     assert (where(world, "db"), where(world, "web")) == ("", "c")  # as if the loss had come last
 
 
+def test_a_node_that_is_cut_off_cannot_know_of_a_stop_that_has_passed_its_barrier_by() -> None:
+    """Seed 6002; that a restart does so is in synod-unit(5)."""
+    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db", instances=None))
+    behave(world, "web", restart_usec=100 * MSEC)
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "web")
+    behave(world, "db", stop_usec=2 * SEC)
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    for verb in ("stop", "restart"):
+        world.systemctl("a", verb, u("db"))
+        world.run(200 * MSEC)
+    world["b"].services.crash(u("web"))
+    world.run(500 * MSEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "b")
+
+
 def test_an_engine_that_does_nothing_is_caught(monkeypatch: Patch) -> None:
     starts_nothing(monkeypatch)
     world = web_on_b_and_db_on_a()

@@ -219,11 +219,21 @@ class OrderChecker(Checker):
             return
         if machine.agent is not None and machine.agent.node.desk.yields(unit):
             self._yielded[unit] = self._clock.now
+            if any(node == machine.name for node, _ in self._lately_apart()):
+                self._lost[machine.name, unit] = self._clock.now
         hold = machine.services.show(hold_of(unit))
         # A restart typed while a stop waits makes PID 1 cancel the hold's stop job and pass it by.
-        is_forced = hold.result == "timeout" or hold.active == "deactivating" or not was_held
-        if is_forced or any(is_active(other, unit) for other in self._machines.values()):
+        is_forced = hold.result == "timeout" or hold.active == "deactivating"
+        if is_forced:
+            self._crashed[unit] = self._clock.now  # who did not answer has not heard of it
+        if is_forced or not was_held or any(is_active(other, unit) for other in self._machines.values()):
             return
+        self._look_for_dependants(machine, unit)
+
+    def _lately_apart(self) -> list[tuple[NodeName, NodeName]]:
+        return [pair for pair, at in self._apart.items() if at + ANSWER_USEC > self._clock.now]
+
+    def _look_for_dependants(self, machine: Machine, unit: UnitName) -> None:
         has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
         last_lost = max(self._lost.get((name, unit), -NEWS_USEC) for name in self._machines)
         if has_others and last_lost + NEWS_USEC > self._clock.now:
