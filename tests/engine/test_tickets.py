@@ -214,6 +214,24 @@ def test_what_runs_everywhere_is_stopped_and_comes_back() -> None:
     becomes(world, lambda: where(world, "db") == "abc", "db is back")
 
 
+@pytest.mark.parametrize("is_revoked", [True, False])
+def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way_and_fails(
+    is_revoked: bool,
+) -> None:
+    """Seed 18909."""
+    world, _ = running(spec("db", tickets=("north",), instances=None))
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    behave(world, "db", "b", stop_usec=2 * SEC, stuck=1)
+    stop = world.systemctl("b", "stop", u("db"))
+    world.run(SEC)
+    if is_revoked:
+        say(world, "revoke")
+    else:
+        synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    assert world.wait(stop).status != 0
+    becomes(world, lambda: where(world, "db") == "" and not world["b"].services.is_busy(), "db is down")
+
+
 def test_what_ran_nowhere_is_not_started_by_a_grant() -> None:
     world = cluster(DB, spec("web", tickets=("north",), instances=None))
     for verb in ("grant", "revoke", "grant"):

@@ -105,7 +105,8 @@ class Everywhere:
             self._desk.touch([unit])
             self._barriers.paused.pop(unit, None)
             self.forget(unit)
-            if not seen.is_gone and seen.job != "stop":
+            # Also beside somebody's stop job: only of its own does this node hear whether it fails.
+            if not seen.is_gone and not (seen.job == "stop" and self._desk.is_stopping):
                 self._asked[self._desk.stop(unit)] = unit
         elif may_start and seen.is_gone:
             self._wishes[unit] = row.revision
