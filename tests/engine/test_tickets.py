@@ -232,6 +232,21 @@ def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way_and
     becomes(world, lambda: where(world, "db") == "" and not world["b"].services.is_busy(), "db is down")
 
 
+def test_a_start_that_goes_on_without_its_ticket_is_waited_for() -> None:
+    """Seed 33155."""
+    world = cluster(FROZEN, on("web", "b", after="db"))
+    world.run(3 * SEC)
+    say(world, "grant")
+    behave(world, "db", start_usec=3 * SEC)
+    order = Order(world)
+    for name in ("db", "web"):
+        world.systemctl("b", "start", u(name))
+        world.run(SEC)
+    say(world, "revoke")
+    becomes(world, lambda: bool(where(world, "db") and where(world, "web")), "both are up")
+    assert order.index("db active") < order.index("web activating")
+
+
 def test_what_ran_nowhere_is_not_started_by_a_grant() -> None:
     world = cluster(DB, spec("web", tickets=("north",), instances=None))
     for verb in ("grant", "revoke", "grant"):

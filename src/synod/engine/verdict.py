@@ -144,7 +144,8 @@ class Judge:
         states, is_free = self._readiness.under_way(unit), row.spec is not None and not row.spec.is_exclusive
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
-        return (is_free and not states.isdisjoint(MOVING_STATES)) or self._is_growing(unit)
+        is_at_work = not states.isdisjoint(MOVING_STATES)
+        return (is_at_work and (is_free or row.is_frozen)) or self._is_growing(unit)
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
