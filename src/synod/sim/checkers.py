@@ -212,7 +212,11 @@ class OrderChecker(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Look for the dependants of what stops by a job."""
         was_held = self._note(machine, unit, new)
-        if old != "active" or new == "active" or unit not in machine.specs:
+        if old != "active" or new == "active":
+            return
+        if unit not in machine.specs:  # elsewhere it may still be a provider
+            if machine.agent is not None and machine.agent.node.desk.yields(unit):
+                self._yielded[unit] = self._clock.now
             return
         if new != "deactivating":
             self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now

@@ -11,7 +11,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.effects import Effect
-from synod.model.unit import hold_of, subject_of
+from synod.model.unit import DOWN_JOBS, hold_of, subject_of
 from synod.sim.agent import Agent
 from synod.sim.checkers import STILL_USEC, Checker, Machines, is_active
 from synod.sim.clock import Clock
@@ -85,9 +85,11 @@ class SequenceChecker(Checker):
     def opened(self, machine: Machine, unit: UnitName) -> None:
         """Look at the earlier units of one that may start."""
         spec, now = machine.specs.get(unit), self._clock.now
-        if spec is None or not machine.services.show(unit).is_still:
+        if spec is None or machine.agent is None or not machine.services.show(unit).is_still:
             return
         for name in spec.after:
+            if any(machine.agent.node.desk.row(name).lacks.values()):
+                continue  # it cannot start: it is stopped for want of its ticket
             for other in self._machines.values():
                 is_under_way = self._is_known(machine, other, name, "start", now)
                 if is_under_way and self._is_ordered(name, unit) and not self._has_begun(name):
@@ -114,7 +116,8 @@ class SequenceChecker(Checker):
     def _is_known(self, machine: Machine, other: Machine, unit: UnitName, verb: str, at: int) -> bool:
         """Whether a machine could know, from a time until now, of a job that another one works on."""
         seen, begun = other.services.show(unit), self._moved_at.get((other.name, unit), at)
-        is_at_work = seen.sub == "start" if verb == "start" else seen.active == "deactivating"
+        is_stopping = seen.active == "deactivating" and seen.job in DOWN_JOBS  # else PID 1 would not wait
+        is_at_work = seen.sub == "start" if verb == "start" else is_stopping
         if not other.is_on or not is_at_work or begun + other.news_usec + WAY_USEC > at:
             return False
         return self._hears(machine, other, begun) and self._hears(other, machine, begun)
