@@ -44,6 +44,8 @@ class SequenceChecker(Checker):
         self._moved_at: dict[tuple[NodeName, UnitName], int] = {}
         self._asked_at: dict[tuple[NodeName, UnitName], int] = {}
         """When the hold of a unit that has yet to stop began to ask."""
+        self._failed: dict[tuple[NodeName, UnitName], None] = {}
+        """What has failed since it was up: that counts also if Restart= tries again."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Note for how long nothing has troubled a node."""
@@ -61,6 +63,10 @@ class SequenceChecker(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Look at the later units of one that stops."""
         self._moved_at[machine.name, unit] = self._clock.now
+        if new == "failed":
+            self._failed[machine.name, unit] = None
+        elif new == "active":
+            self._failed.pop((machine.name, unit), None)
         if unit.startswith("synod-hold@"):
             if new == "deactivating":
                 self._asked_at[machine.name, subject_of(unit)] = self._clock.now
@@ -85,14 +91,12 @@ class SequenceChecker(Checker):
     def opened(self, machine: Machine, unit: UnitName) -> None:
         """Look at the earlier units of one that may start."""
         spec, now = machine.specs.get(unit), self._clock.now
-        if spec is None or machine.agent is None or not machine.services.show(unit).is_still:
+        if spec is None or not machine.services.show(unit).is_still:
             return
         for name in spec.after:
-            if any(machine.agent.node.desk.row(name).lacks.values()):
-                continue  # it cannot start: it is stopped for want of its ticket
             for other in self._machines.values():
                 is_under_way = self._is_known(machine, other, name, "start", now)
-                if is_under_way and self._is_ordered(name, unit) and not self._has_begun(name):
+                if is_under_way and self._is_ordered(name, unit) and self._is_to_come(machine, name):
                     raise ViolationError(
                         f"I3 start: {unit} may start on {machine.name} before {name} has on {other.name}"
                     )
@@ -100,11 +104,15 @@ class SequenceChecker(Checker):
     def _is_up(self, unit: UnitName) -> bool:
         return any(is_active(machine, unit) for machine in self._machines.values())
 
-    def _has_begun(self, unit: UnitName) -> bool:
-        """Whether a unit is up, or one of several instances is done or has failed: it stands for any."""
-        machines = self._machines.values()
-        seen = [machine.services.show(unit) for machine in machines if machine.specs[unit].instances != 1]
-        return self._is_up(unit) or any(one.has_worked or one.active == "failed" for one in seen)
+    def _is_to_come(self, machine: Machine, unit: UnitName) -> bool:
+        """Whether a unit is not up, has not failed, and can start; it stands for any of its instances."""
+        spec, machines = machine.specs[unit], self._machines.values()
+        is_done = spec.instances != 1 and any(one.services.show(unit).has_worked for one in machines)
+        if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
+            return False
+        if machine.agent is not None and any(machine.agent.node.desk.row(unit).lacks.values()):
+            return False  # it is stopped for want of its ticket
+        return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
 
     def _is_ordered(self, earlier: UnitName, later: UnitName) -> bool:
         """Whether all nodes say so."""
