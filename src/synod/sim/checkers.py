@@ -117,6 +117,8 @@ class OrderChecker(Checker):
         """When a unit's hold began to ask whether it may stop."""
         self._answered: dict[tuple[NodeName, UnitName], int] = {}
         """When it had its answer."""
+        self._alone: dict[NodeName, int] = {}
+        """When a node was last without a quorum."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Note new annotations, and whom a node whose lease runs out cannot reach."""
@@ -125,6 +127,8 @@ class OrderChecker(Checker):
             news = [unit for unit in machine.specs if unit not in known]
             self._annotated |= {(machine.name, unit): self._clock.now for unit in news}
             self._specs[machine.name] = machine.specs
+        if machine.agent is not None and not machine.agent.node.ledger.quorate:
+            self._alone[machine.name] = self._clock.now
         desk = machine.agent.node.desk if machine.agent is not None else None
         if desk is not None and desk.is_cut_off and any(map(desk.yields, machine.specs)):
             for other in self._machines:
@@ -207,7 +211,8 @@ class OrderChecker(Checker):
             return False
         node = machine.agent.node if machine.agent is not None else None
         is_cut_off = node is None or not node.ledger.quorate or not node.desk.is_settled
-        return is_cut_off or max(ends) + NEWS_USEC > self._clock.now
+        is_just_back = self._alone.get(machine.name, -STILL_USEC) + STILL_USEC > self._clock.now
+        return is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Look for the dependants of what stops by a job."""

@@ -13,7 +13,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.engine.effects import Effect
 from synod.model.unit import DOWN_JOBS, hold_of, subject_of
 from synod.sim.agent import Agent
-from synod.sim.checkers import STILL_USEC, Checker, Machines, is_active
+from synod.sim.checkers import NEWS_USEC, STILL_USEC, Checker, Machines, is_active
 from synod.sim.clock import Clock
 from synod.sim.machine import Machine
 from synod.sim.violation import ViolationError
@@ -46,6 +46,7 @@ class SequenceChecker(Checker):
         """When the hold of a unit that has yet to stop began to ask."""
         self._failed: dict[tuple[NodeName, UnitName], None] = {}
         """What has failed since it was up: that counts also if Restart= tries again."""
+        self._ended_at: dict[UnitName, int] = {}
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Note for how long nothing has troubled a node."""
@@ -59,6 +60,11 @@ class SequenceChecker(Checker):
             peace.until = now
         else:
             self._peace[machine.name] = _Peace(agent, frozenset(desk.connected), now, now)
+
+    def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
+        """Note when an instance ends: others may take it for up for a while."""
+        if not is_populated:
+            self._ended_at[unit] = self._clock.now
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Look at the later units of one that stops."""
@@ -107,7 +113,9 @@ class SequenceChecker(Checker):
     def _is_to_come(self, machine: Machine, unit: UnitName) -> bool:
         """Whether a unit is not up, has not failed, and can start; it stands for any of its instances."""
         spec, machines = machine.specs[unit], self._machines.values()
-        is_done = spec.instances != 1 and any(one.services.show(unit).has_worked for one in machines)
+        was_up = self._ended_at.get(unit, -NEWS_USEC) + NEWS_USEC > self._clock.now
+        has_worked = any(one.services.show(unit).has_worked for one in machines)
+        is_done = spec.instances != 1 and (was_up or has_worked)
         if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
             return False
         if machine.agent is not None and any(machine.agent.node.desk.row(unit).lacks.values()):
