@@ -2,7 +2,21 @@
 """Annotations that are taken away, or lose their number, from a unit that runs under a grant."""
 
 import pytest
-from scenario import BOUND_WEB, MSEC, SEC, becomes, cluster, on, row, spec, systemctl, u, where
+from scenario import (
+    BOUND_WEB,
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    spec,
+    systemctl,
+    u,
+    where,
+)
 
 from synod.engine.events import DevicesLoaded
 from synod.engine.guard import FUSE
@@ -142,3 +156,18 @@ def test_a_bound_unit_is_taken_along_when_its_forgotten_provider_is_taken_over()
     forget(world, home, "db")
     world[home].power_cut()
     becomes(world, lambda: where(world, "db") != "" and where(world, "web") != "", "both are back")
+
+
+def test_what_has_lost_its_annotation_goes_down_after_its_dependants() -> None:
+    """Seed 39356: its hold is still up, but nothing orders the two any more."""
+    disk, db = on("disk", "c"), on("db", "a", requires="disk", after="disk")
+    web = on("web", "b", requires="db", after="db")
+    world = cluster(disk, db, web)
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "web")
+    behave(world, "web", stop_usec=SEC)
+    world["a"].reload({disk.unit: disk, web.unit: web})
+    world.run(SEC)
+    order = Order(world)
+    assert systemctl(world, "c", "stop", "disk").status == 0
+    assert order.index("web inactive") < order.index("db deactivating") < order.index("disk deactivating")

@@ -133,9 +133,11 @@ class Barriers:
     def is_clear(self, unit: UnitName) -> bool:
         """Whether a unit may get a stop job: its hold will ask, or its dependants are down already.
 
-        There is no hold for a start whose gate was closed again before it was over.
+        There is no hold for a start whose gate was closed again before it was over; and without its
+        annotation a unit does not wait for the one that it has.
         """
-        if self._desk.seen(hold_of(unit)).is_up:
+        is_forgotten = self._desk.are_units_read and unit not in self._desk.specs
+        if self._desk.seen(hold_of(unit)).is_up and not is_forgotten:
             return True
         if unit not in self._own:
             self.raise_(unit, NOBODY)
