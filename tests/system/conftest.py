@@ -395,7 +395,8 @@ def cluster(booted: Cluster) -> Cluster:
     if not all(booted.show(unit).get("reports") for unit in ("web.service", "db.service")):
         booted.install(db_service=DB, web_service=WEB)
     for unit in ("web.service", "db.service"):
-        if booted.show(unit)["desired"] != "stopped" or booted.active(unit):
+        row = booted.show(unit)  # one that is told to stop may be in the middle of its start
+        if row["desired"] != "stopped" or row["placed_on"] or booted.active(unit):
             booted.ok("node3", "synodctl", "stop", "--wait", unit)
     return booted
 
