@@ -288,8 +288,11 @@ class Cluster:
         return ["125", *re.findall(r"Heartbeats go every (\d+) ms", self.journal(node, agent))][-1]
 
     def cursor(self, node: str) -> str:
-        """Return a place in the journal for ``since``."""
-        shown = self.ok(node, "journalctl", "-n1", "-o", "cat", "--show-cursor", "--no-pager")
+        """Return a place in the journal for ``since``.
+
+        It is a line of the agent: journalctl 252 skips the first line that matches, whichever that is.
+        """
+        shown = self.ok(node, "journalctl", "-u", "synod.service", "-n1", "--show-cursor", "--no-pager")
         return shown.rpartition("cursor: ")[2]
 
     def since(self, node: str, cursor: str) -> str:
