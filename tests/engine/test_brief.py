@@ -25,6 +25,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.events import UnitSeen
 from synod.engine.requests import MoveTo, Place, SayAttribute, StartUnits
+from synod.model.command import Desired
 from synod.model.unit import LocalUnit
 from synod.model.wishes import CIRCLES_MAX
 from synod.sim.world import World
@@ -254,3 +255,20 @@ def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it(*
     homes = ("c",) if is_orderly else ("b", "c")
     becomes(world, lambda: where(world, "web") in homes, "web runs again")
     assert where(world, "backup") == ""
+
+
+def test_a_start_that_has_joined_the_work_under_way_is_not_called_off_by_its_end() -> None:
+    """Seed 81467: its gate was still waiting, for the provider, when the job was gone."""
+    world = cluster(on("db", "a", failure_limit=1), on("tables", "b", requires="db", after="db"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "db")
+    behave(world, "tables", is_brief=True, start_usec=2 * SEC)
+    behave(world, "db", start_usec=5 * SEC)
+    world.systemctl("a", "start", u("tables"))
+    world.run(500 * MSEC)
+    world["a"].services.crash(u("db"))
+    world["b"].kill_agent()  # the next one does not know that job for its own
+    world.run(700 * MSEC)
+    assert systemctl(world, "b", "start", "tables").status == 0
+    world.run(SEC)
+    assert row(world, "tables").desired is Desired.STARTED

@@ -272,6 +272,25 @@ def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment()
     assert not row(world, "web").is_wanted
 
 
+@pytest.mark.parametrize("msec", range(0, 300, 20))
+def test_a_new_agent_does_not_take_somebody_s_stop_for_its_own_wish_and_call_it_off(msec: int) -> None:
+    """Seed 89363: the start is cancelled before its gate asks again."""
+    world = running(on("db", "b"), on("web", "c", instances=None, requires="db", after="db"), names="")
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.systemctl("c", "start", u("web"))
+    world.run(100 * MSEC)
+    world["c"].is_agent_wanted = False
+    world["c"].kill_agent()
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=False))
+    word, world["c"].news_usec = row(world, "web").revision, 20 * MSEC
+    world.network.heal_all()
+    world.run(msec * MSEC)
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    world.run(5 * SEC)
+    assert (where(world, "web"), row(world, "web").revision) == ("", word)
+
+
 def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_called_off_by_the_next_agent() -> None:
     """Seed 60."""
     world = with_slow_db()

@@ -48,7 +48,9 @@ class CallOffs:
         if not isinstance(one.request, Place) or one.revision == 0 or seen.is_unclear:
             return False
         one.has_job = one.has_job or bool(seen.job)
-        if self.has_other_cause(one.unit, one.asked_at) or self._keeper.is_open(one.unit):
+        one.has_joined = one.has_joined or seen.active == "activating"
+        is_done = one.has_joined and seen.is_gone and seen.has_worked
+        if is_done or self.has_other_cause(one.unit, one.asked_at) or self._keeper.is_open(one.unit):
             one.has_job = False  # whatever has ended it was no word of anybody
         if not one.has_job or not seen.is_gone:
             one.is_read = False
@@ -79,7 +81,8 @@ class CallOffs:
 
     def _is_own_wish(self, unit: UnitName, revision: int) -> bool:
         row = self._desk.row(unit)
-        return 0 < revision == row.revision and (self._desk.grant(unit) is not None or not row.grants)
+        is_last = 0 < revision == row.revision and row.desired is Desired.STARTED
+        return is_last and (self._desk.grant(unit) is not None or not row.grants)
 
     def _denial(self, unit: UnitName) -> Wish:
         revision = self._desk.row(unit).revision

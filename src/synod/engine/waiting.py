@@ -45,6 +45,8 @@ class Waiting:
     """Whether PID 1 has shown the start that a gate belongs to."""
     is_left: bool = False
     """Whether that start ends, or has ended, by nobody's word, which the next agent could not tell."""
+    has_joined: bool = False
+    """Whether a start of its unit was past the gate already: with that one it ends, well or not."""
     is_read: bool = False
     """Whether PID 1 has been asked if that start is really gone."""
     is_dropped: bool = False
