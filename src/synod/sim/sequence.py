@@ -101,7 +101,8 @@ class SequenceChecker(Checker):
             return
         for name in spec.after:
             for other in self._machines.values():
-                is_under_way = self._is_known(machine, other, name, "start", now)
+                # On its own node an open gate is not enough: the drop-in has After= as well.
+                is_under_way = other is not machine and self._is_known(machine, other, name, "start", now)
                 if is_under_way and self._is_ordered(name, unit) and self._is_to_come(machine, name):
                     raise ViolationError(
                         f"I3 start: {unit} may start on {machine.name} before {name} has on {other.name}"
@@ -118,8 +119,9 @@ class SequenceChecker(Checker):
         is_done = spec.instances != 1 and (was_up or has_worked)
         if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
             return False
-        if machine.agent is not None and any(machine.agent.node.desk.row(unit).lacks.values()):
-            return False  # it is stopped for want of its ticket
+        row = machine.agent.node.desk.row(unit) if machine.agent is not None else None
+        if row is not None and (any(row.lacks.values()) or row.held):
+            return False  # it is stopped for want of its ticket, or with another unit
         return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
 
     def _is_ordered(self, earlier: UnitName, later: UnitName) -> bool:
