@@ -130,3 +130,15 @@ def test_a_stop_that_is_stuck_holds_up_no_start() -> None:
     systemctl(world, "b", "stop", "old")
     assert world.wait(world.systemctl("c", "start", u("new")), 10 * SEC).status == 0
     assert row(world, "old").grants
+
+
+def test_the_start_of_an_instance_that_others_come_after_is_told_at_once() -> None:
+    """Seed 75702: other observations are gathered for a tenth of a second."""
+    world = cluster(on("db", "b", instances=None), on("web", "c", after="db"))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=SEC)
+    order = Order(world)
+    world.systemctl("b", "start", u("db"))
+    world.run(50 * MSEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    assert order.index("db active") < order.index("web activating")

@@ -282,3 +282,15 @@ def test_what_one_node_alone_has_started_needs_it_as_well() -> None:
     say(world, "grant")
     world.run(5 * SEC)
     assert where(world, "db") == ""
+
+
+def test_a_start_that_is_refused_does_not_save_an_instance_without_its_ticket() -> None:
+    """Seed 98017: it replaced the stop job, which waited for a dependant."""
+    db = spec("db", tickets=("north",), instances=None)
+    world, _ = running(db, on("web", "c", binds_to="db", after="db"), start="web")
+    behave(world, "web", stop_usec=2 * SEC)
+    say(world, "revoke")
+    world.run(SEC)
+    for node in "abc":
+        assert systemctl(world, node, "start", "db").status != 0
+    becomes(world, lambda: where(world, "db") == "", "db is down")

@@ -26,6 +26,7 @@ from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
 from synod.engine.restarts import Restarts
 from synod.engine.resumption import Resumption
+from synod.engine.rivals import is_tied
 from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Ending, Wish
@@ -317,6 +318,9 @@ class Clients:
                 self.call_offs.passed(one)
                 self._end(one, ExitStatus.SUCCESS, "")
                 return
+            case Place() if is_tied(self._desk, self._readiness, one.unit):
+                one.is_committed = False
+                self._propose(one, [one.unit], Desired.STARTED)
             case Want() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(one.unit):
                 self._end(one, ExitStatus.SUCCESS, "")
                 return

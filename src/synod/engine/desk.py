@@ -2,6 +2,7 @@
 """What the parts of a node share: who it is, what it knows, and the effects that pile up during one step."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
@@ -20,6 +21,16 @@ NO_UNIT: Final = UnitName("")
 """Of alarms that are about a node."""
 EPOCH_NONE: Final = Epoch(0)
 """Epoch of a unit that needs no grant (Instances=all)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Claims:
+    """What the log has yet to hear of this node's instances that have rivals (engine.rivals)."""
+
+    due: dict[UnitName, None] = field(default_factory=dict)
+    """Starts that wait for nothing else."""
+    waived: dict[UnitName, None] = field(default_factory=dict)
+    """Ends that were reported, with no answer so far."""
 
 
 class Desk:
@@ -68,12 +79,12 @@ class Desk:
         """Whether the fuse burns, or is being lit: without renewals this machine is reset."""
         self.is_doomed = False
         """Whether this machine is to be reset by its fuse, for something that only a reset ends."""
+        self.claims: Final = Claims()
         self.defiant: dict[UnitName, None] = {}
         """Units that ran on after a stop job lately: another one waits for a while (engine.resets)."""
         self.is_leaving = False
         """``synodctl leave`` was said: nothing is started here any more."""
-        self.now = Usec(0)
-        self.dirty: dict[UnitName, None] = {}
+        self.now, self.dirty = Usec(0), dict[UnitName, None]()
         self.gates: dict[UnitName, Epoch] = {}
         """Units whose gate is open, under which grant."""
         self._doubts: dict[UnitName, int] = {}

@@ -13,6 +13,7 @@ from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.gates import Gates
 from synod.engine.memos import Memos
+from synod.engine.rivals import has_claim, is_contested
 from synod.engine.upkeep import Upkeep
 from synod.engine.verdict import Judge
 from synod.model import adoption
@@ -64,14 +65,24 @@ class Everywhere:
         if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
             # With a number in this node's own annotation even an automatic restart waits for a grant.
             is_open = False
-        self._follow_start(unit, seen, is_closing=unit in self._desk.gates and not is_open)
-        self._gates.set(unit, Grant(instance=0, node=self._desk.me, epoch=EPOCH_NONE), is_open=is_open)
+        self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
         if self._desk.is_settled and not seen.is_unclear:
             self._uphold(unit)
             may_start = is_open and self._judge.may_start(unit)
             self._carry_out(unit, handled, is_stopped=is_stopped, may_start=may_start)
             self._go_along(unit, seen)
         self._remember(unit)
+
+    def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
+        """Open or close a gate; that of a unit with rivals opens for one run at a time."""
+        desk = self._desk
+        desk.claims.due.pop(unit, None)
+        if is_open and not is_running and is_contested(desk, unit):
+            is_open = not seen.is_gone and has_claim(desk, unit)
+            if seen.is_called and not is_open:
+                desk.claims.due[unit] = None
+        self._follow_start(unit, seen, is_closing=unit in desk.gates and not is_open)
+        self._gates.set(unit, Grant(instance=0, node=desk.me, epoch=EPOCH_NONE), is_open=is_open)
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
@@ -168,5 +179,7 @@ class Everywhere:
         """Note that a job ended, or that PID 1 may never have taken it."""
         asked = self._asked.pop(job, None)
         has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up
-        if asked is not None and (result == "unknown" or has_failed):
+        # A start that has replaced the stop would be somebody's later word, but for the want of a ticket.
+        is_in_vain = result == "canceled" and any(self._desk.row(unit).lacks.values())
+        if asked is not None and (result == "unknown" or has_failed or is_in_vain):
             self.resists(asked)

@@ -11,6 +11,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.desk import Desk
 from synod.engine.proposals import Proposals
+from synod.engine.rivals import is_contested
 from synod.model.adoption import UNHEARD
 from synod.model.command import (
     NodeState,
@@ -83,6 +84,9 @@ class Reporter:
                 self._register(has_fuse=has_fuse)
             self._report_specs()
             self._report_devices()
+            for unit in desk.claims.due:
+                self.unit_seen(unit)
+            desk.claims.due.clear()
 
     def _register(self, *, has_fuse: bool | None = None) -> None:
         if self._is_registering:
@@ -174,9 +178,12 @@ class Reporter:
             return
         self._note_stop(unit)
         active = self._state(unit)
-        if unit in self._desk.specs and self._observed.get(unit) != active:
+        desk = self._desk
+        if unit in desk.specs and (unit in desk.claims.due or self._observed.get(unit) != active):
             self._observed[unit] = active
-            due = Usec(self._desk.now + (0 if self._is_in_the_way(unit) else OBSERVE_USEC))
+            is_awaited = active == "activating" and unit in desk.state.edges.before
+            is_urgent = is_contested(desk, unit) or (is_awaited and not desk.is_exclusive(unit))
+            due = Usec(desk.now + (0 if is_urgent else OBSERVE_USEC))
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
 
     def _note_stop(self, unit: UnitName) -> None:
@@ -191,22 +198,17 @@ class Reporter:
         """Return what is told of a unit: it is not down while something is left of it.
 
         Nor in the middle of a restart, if it has no grant that would tell that it comes again; nor while
-        its start waits and others come after it, unless that would make it a rival of somebody.
+        its start waits and others come after it, or, if it has rivals, for nothing but its claim.
         """
         seen = self._desk.seen(unit)
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
         has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
-        edges = self._desk.state.edges
-        is_awaited = has_run or (unit in edges.before and unit not in edges.conflicts)
+        edges, claims = self._desk.state.edges, self._desk.claims
+        is_awaited = has_run or unit in (claims.due if unit in edges.conflicts else edges.before)
         if is_awaited and seen.is_still and seen.is_called and not self._desk.is_exclusive(unit):
             return "activating"
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
-
-    def _is_in_the_way(self, unit: UnitName) -> bool:
-        """Whether others wait for the end of a unit (Conflicts=) of which no grant tells that it runs."""
-        spec = self._desk.spec(unit)
-        return spec is not None and not spec.is_exclusive and unit in self._desk.state.edges.conflicts
 
     def stays_down(self, unit: UnitName) -> None:
         """Report what runs everywhere and will not come up here, if the log waits for word of it.
@@ -236,7 +238,14 @@ class Reporter:
     def _is_news(self, row: Row, active: str) -> bool:
         """Whether the log does not know yet; that a found copy is down it may have known before."""
         me = self._desk.me
-        return row.observed.get(me) != active or (me in row.found and active in DOWN_STATES)
+        is_unsure = row.unit in self._desk.claims.waived or (me in row.found and active in DOWN_STATES)
+        return row.observed.get(me) != active or is_unsure
+
+    def _is_early(self, unit: UnitName, active: str) -> bool:
+        """Whether rivals would take a unit for down whose next start may pass, or have passed, its gate."""
+        desk = self._desk
+        may_pass = unit in desk.gates or desk.is_in_doubt(unit)
+        return may_pass and active in DOWN_STATES and is_contested(desk, unit)
 
     def tick(self) -> None:
         """Commit the observations that are due."""
@@ -247,13 +256,18 @@ class Reporter:
             return
         self._observe_at = None
         desk = self._desk
-        changed = tuple(
+        news = [
             Observation(unit=unit, active=active, is_stopped=unit in self._stopped)
             for unit, active in self._observed.items()
             if unit in desk.state.rows and self._is_news(desk.state.rows[unit], active)
-        )
+        ]
+        changed = tuple(one for one in news if not self._is_early(one.unit, one.active))
+        if len(changed) < len(news):
+            self._observe_at = Usec(desk.now + OBSERVE_USEC)
         if changed:
             self._is_observing = True
+            ended = (one.unit for one in changed if one.active in DOWN_STATES)
+            desk.claims.waived.update({unit: None for unit in ended if is_contested(desk, unit)})
             report = Observe(node=desk.me, observations=changed, applied=desk.state.applied)
             self._proposals.put(report, self._observed_settled)
 
@@ -262,3 +276,5 @@ class Reporter:
         self._is_observing = False
         if change is None:
             self._observe_at = self._observe_at or Usec(self._desk.now + OBSERVE_USEC)
+        else:
+            self._desk.claims.waived.clear()

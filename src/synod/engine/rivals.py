@@ -1,10 +1,34 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units that conflict with one that is to start (Conflicts=): it waits until they are known to be down."""
+"""Units that conflict with one that is to start (Conflicts=): it waits until they are known to be down.
+
+Of an exclusive unit the grant tells that it may run. An instance of what runs everywhere makes a claim
+instead: its gate opens only when the log has it as activating, and closes before the log is told of its end.
+"""
 
 from synod.base.ids import UnitName
 from synod.engine.desk import Desk
 from synod.engine.readiness import Readiness
 from synod.model.command import NodeState
+from synod.model.unit import DOWN_STATES
+
+
+def is_contested(desk: Desk, unit: UnitName) -> bool:
+    """Whether a unit has rivals, and no grant that would tell them that it runs."""
+    return unit in desk.state.edges.conflicts and unit in desk.specs and not desk.is_exclusive(unit)
+
+
+def has_claim(desk: Desk, unit: UnitName) -> bool:
+    """Whether the log says that a unit may run here, and no word to the contrary is on its way."""
+    said = desk.row(unit).observed.get(desk.me, "inactive")
+    return said not in DOWN_STATES and unit not in desk.claims.waived
+
+
+def is_tied(desk: Desk, readiness: Readiness, unit: UnitName) -> bool:
+    """Whether a start has met the claim of a rival, and the log has no word on which of them is to run."""
+    if not is_contested(desk, unit) or not desk.seen(unit).is_called or desk.is_being_stopped(unit):
+        return False
+    is_decided = any(desk.row(name).is_wanted for name in (unit, *desk.state.edges.conflicts[unit]))
+    return not is_decided and rival_of(desk, readiness, unit) is not None
 
 
 def rival_of(desk: Desk, readiness: Readiness, unit: UnitName) -> UnitName | None:

@@ -99,11 +99,12 @@ class GrantChecker(Checker):
         """See that nothing is left of what had to go for a unit (Conflicts=)."""
         for name in self.state.edges.conflicts.get(unit, ()):
             row = self.state.rows.get(name, Row(unit=name))
-            if row.spec is None or row.is_wanted or not row.spec.is_exclusive:
+            if row.spec is None or (row.is_wanted and self.state.rows[unit].is_wanted):
                 continue  # of two that ran before they were annotated so, both are wanted
             for machine in self._machines.values():
                 is_left = machine.is_on and machine.services.show(name).is_populated
-                if is_left and row.grant_on(machine.name) is not None and not machine.is_forged:
+                is_ours = not row.spec.is_exclusive or row.grant_on(machine.name) is not None
+                if is_left and is_ours and not machine.is_forged:
                     raise ViolationError(f"I1 conflict: {unit} starts while {name} runs on {machine.name}")
 
     def _is_exclusive(self, machine: Machine, unit: UnitName) -> bool:

@@ -1,0 +1,140 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Conflicts= with what runs everywhere: no grant tells of an instance, so it starts only after its claim."""
+
+import pytest
+from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, spec, synodctl, systemctl, u, where
+
+from synod.base.ids import NodeName
+from synod.engine.proposals import PATIENCE_USEC
+from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.world import World
+
+RIVALS = pytest.mark.parametrize("instances", [1, None])
+
+
+def rivals(instances: int | None) -> World:
+    """Return a cluster in which db may run on all nodes, and web, which conflicts with it, on a."""
+    world = cluster(spec("db", instances=None), on("web", "a", conflicts="db", instances=instances))
+    world.run(3 * SEC)
+    return world
+
+
+def cut_off(world: World, node: str) -> None:
+    world.network.unplug(NodeName(node), tuple(world.machines))
+
+
+def have_met(order: Order) -> bool:
+    """Whether db and web have ever been at work at the same time."""
+    busy: dict[tuple[str, str], bool] = {}
+    for unit, state, node in map(str.split, order.lines):
+        busy[unit, node] = state not in ("inactive", "failed")
+        if {"db", "web"} <= {name for (name, _), is_busy in busy.items() if is_busy}:
+            return True
+    return False
+
+
+def test_a_claim_starts_one_instance_and_is_no_word() -> None:
+    world = rivals(1)
+    assert systemctl(world, "c", "start", "db").status == 0
+    world.run(SEC)
+    assert (where(world, "db"), row(world, "db").desired) == ("c", None)
+
+
+@RIVALS
+@pytest.mark.parametrize("has_run", [False, True])
+def test_a_node_that_is_cut_off_starts_no_instance(instances: int | None, has_run: bool) -> None:
+    """Seed 67621: it had not heard that the rival runs."""
+    world = rivals(instances)
+    if has_run:
+        synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+        for node in "abc":
+            systemctl(world, node, "stop", "db")
+        world.run(SEC)
+    order = Order(world)
+    cut_off(world, "c")
+    assert systemctl(world, "a", "start", "web").status == 0
+    world.systemctl("c", "start", u("db"))
+    world.run(10 * SEC)
+    world.network.heal_all()
+    becomes(world, lambda: not world["c"].services.is_busy(), "the start is over")
+    assert not have_met(order)
+
+
+def test_an_instance_restarts_without_a_quorum() -> None:
+    world = rivals(1)
+    systemctl(world, "c", "start", "db")
+    cut_off(world, "c")
+    world.run(10 * SEC)
+    assert (systemctl(world, "c", "restart", "db").status, where(world, "db")) == (0, "c")
+
+
+@RIVALS
+@pytest.mark.parametrize("msec", range(-6, 7))
+def test_of_two_starts_at_once_one_wins(instances: int | None, msec: int) -> None:
+    world = rivals(instances)
+    order = Order(world)
+    first, second = [("c", "db"), ("a", "web")][:: 1 if msec >= 0 else -1]
+    starts = [world.systemctl(first[0], "start", u(first[1]))]
+    world.run(abs(msec) * MSEC)
+    starts.append(world.systemctl(second[0], "start", u(second[1])))
+    world.run(3 * SEC)
+    assert all(start.ended is not None for start in starts)
+    assert bool(where(world, "db")) != bool(where(world, "web"))
+    assert not have_met(order)
+
+
+@pytest.mark.parametrize("msec", range(0, 300, 20))
+def test_an_end_is_not_told_while_the_next_start_may_have_passed_the_gate(msec: int) -> None:
+    world = rivals(1)
+    order = Order(world)
+    systemctl(world, "c", "start", "db")
+    world.run(SEC)
+    world["c"].news_usec = 300 * MSEC
+    world["c"].services.crash(u("db"))
+    world.run(msec * MSEC)
+    world.systemctl("c", "start", u("db"))
+    world.systemctl("a", "start", u("web"))
+    world.run(5 * SEC)
+    assert not have_met(order)
+
+
+def test_a_stop_of_a_start_that_waits_for_the_rival_is_not_undone() -> None:
+    world = rivals(1)
+    behave(world, "web", stop_usec=3 * SEC)
+    systemctl(world, "a", "start", "web")
+    start = world.systemctl("c", "start", u("db"))
+    world.run(SEC)
+    synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(5 * SEC)
+    assert (start.status, where(world, "db"), row(world, "db").is_wanted) == (1, "", False)
+
+
+def test_a_claim_is_made_again_after_the_news_of_its_end_was_lost() -> None:
+    """The log has the claim of the start before, and nothing else would be told."""
+    world = rivals(1)
+    behave(world, "db", start_usec=SEC, failures=1)
+    world.systemctl("c", "start", u("db"))
+    world.run(500 * MSEC)
+    for node in "ab":
+        cut_off(world, node)
+    world.run(SEC)
+    start = world.systemctl("c", "start", u("db"))
+    world.run(PATIENCE_USEC)
+    world.network.heal_all()
+    assert world.wait(start).status == 0
+
+
+def test_a_claim_does_not_count_while_the_news_of_its_end_is_on_its_way() -> None:
+    """The others hear of that end, and start the rival; the node itself hears nothing."""
+    world = rivals(1)
+    order = Order(world)
+    systemctl(world, "c", "start", "db")
+    world.run(SEC)
+    for node in "ab":
+        world.network.cut_one_way(NodeName(node), NodeName("c"))
+    world["c"].services.crash(u("db"))
+    world.run(100 * MSEC)
+    assert systemctl(world, "a", "start", "web").status == 0
+    world.systemctl("c", "start", u("db"))
+    world.run(3 * SEC)
+    assert not have_met(order)
