@@ -1,12 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Conflicts= with what runs everywhere: no grant tells of an instance, so it starts only after its claim."""
 
+from dataclasses import replace
+
 import pytest
 from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
+from synod.engine.effects import Effect
+from synod.engine.events import Event, Looked, UnitSeen
 from synod.engine.proposals import PATIENCE_USEC
 from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.machine import Machine
 from synod.sim.world import World
 
 RIVALS = pytest.mark.parametrize("instances", [1, None])
@@ -53,11 +58,21 @@ def test_a_node_that_is_cut_off_starts_no_instance(instances: int | None, has_ru
     order = Order(world)
     cut_off(world, "c")
     assert systemctl(world, "a", "start", "web").status == 0
-    world.systemctl("c", "start", u("db"))
+    start = world.systemctl("c", "start", u("db"))
     world.run(10 * SEC)
     world.network.heal_all()
     becomes(world, lambda: not world["c"].services.is_busy(), "the start is over")
+    assert (where(world, "db"), where(world, "web")) == (("abc", "") if start.status == 0 else ("", "a"))
     assert not have_met(order)
+
+
+@pytest.mark.parametrize("keys", [{"conflicts": "web"}, {"requires": "disk", "after": "disk"}], ids=str)
+def test_an_instance_that_has_to_wait_starts_after_a_stop_of_all(keys: dict[str, str]) -> None:
+    world = cluster(spec("db", instances=None, **keys), on("web", "a"), on("disk", "b"))
+    world.run(3 * SEC)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    assert (systemctl(world, "c", "start", "db").status, where(world, "db")) == (0, "c")
 
 
 def test_an_instance_restarts_without_a_quorum() -> None:
@@ -96,6 +111,36 @@ def test_an_end_is_not_told_while_the_next_start_may_have_passed_the_gate(msec: 
     world.systemctl("a", "start", u("web"))
     world.run(5 * SEC)
     assert not have_met(order)
+
+
+def test_a_start_is_not_lost_to_the_gate_that_closes_after_the_run_before(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It has passed the gate, and waits for an earlier unit of its node when that closes."""
+    db = spec("db", instances=None, conflicts="web", after="disk")
+    world = cluster(db, on("web", "a"), spec("disk", instances=None))
+    world.run(3 * SEC)
+    behave(world, "disk", start_usec=MSEC)
+    systemctl(world, "c", "start", "db")
+    world.run(SEC)
+    world["c"].news_usec = 300 * MSEC
+    world["c"].services.crash(u("db"))
+    ended, agent = world["c"].services.show(u("db")), world["c"].agent
+    for name in ("disk", "db"):
+        world.systemctl("c", "start", u(name))
+    world.run(MSEC // 2)
+    assert agent is not None
+    agent.step(UnitSeen(unit=ended))
+    step = world.step
+
+    def read_late(machine: Machine, event: Event) -> tuple[Effect, ...]:
+        """As on a real node: what a unit has only passed through is not seen."""
+        if isinstance(event, UnitSeen | Looked):
+            event = replace(event, unit=machine.services.show(event.unit.unit))
+        return step(machine, event)
+
+    monkeypatch.setattr(world, "step", read_late)
+    becomes(world, lambda: where(world, "db") == "c", "db is up")
 
 
 def test_a_stop_of_a_start_that_waits_for_the_rival_is_not_undone() -> None:

@@ -207,6 +207,7 @@ class Clients:
                 reason = f"it needs {lack(self._desk.row(request.unit), self._desk.state.tickets)}"
             if reason:
                 return self._end(one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}")
+            one.overrules = self._desk.row(request.unit).revision
             if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
                 return self._propose(one, [request.unit], Desired.STARTED)
             return self._propose(
@@ -318,7 +319,7 @@ class Clients:
                 self.call_offs.passed(one)
                 self._end(one, ExitStatus.SUCCESS, "")
                 return
-            case Place() if is_tied(self._desk, self._readiness, one.unit):
+            case Place() if is_tied(self._desk, one.unit):
                 one.is_committed = False
                 self._propose(one, [one.unit], Desired.STARTED)
             case Want() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(one.unit):
@@ -329,7 +330,7 @@ class Clients:
                 return
             case _ if is_due or self._readiness.is_up(one.unit):
                 one.is_judged = True
-                self._pronounce(one, self._judge.verdict(one.unit))
+                self._pronounce(one, self._judge.verdict(one.unit, overruled=one.overrules))
             case Want():
                 one.is_resting = True
 

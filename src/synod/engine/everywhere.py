@@ -75,20 +75,25 @@ class Everywhere:
 
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate; that of a unit with rivals opens for one run at a time."""
-        desk = self._desk
+        desk, is_over = self._desk, False
         desk.claims.due.pop(unit, None)
         if is_open and not is_running and is_contested(desk, unit):
             is_open = not seen.is_gone and has_claim(desk, unit)
+            is_over = seen.is_gone and unit in desk.gates
             if seen.is_called and not is_open:
                 desk.claims.due[unit] = None
         self._follow_start(unit, seen, is_closing=unit in desk.gates and not is_open)
         self._gates.set(unit, Grant(instance=0, node=desk.me, epoch=EPOCH_NONE), is_open=is_open)
+        if is_over and not seen.was_skipped:
+            self._shut_out[unit] = None  # the next start may be there, and not have shown yet
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
         if is_closing and seen.is_down and seen.job == "start":
             self._shut_out[unit] = None
         elif unit in self._shut_out and seen.job != "start" and not seen.is_unclear:
+            if self._desk.is_in_doubt(unit):
+                return
             del self._shut_out[unit]
             if seen.is_gone and seen.was_skipped:
                 self.owed[unit] = None

@@ -9,6 +9,7 @@ from synod.base.ids import UnitName
 from synod.engine.desk import Desk
 from synod.engine.readiness import Readiness
 from synod.model.command import NodeState
+from synod.model.rows import Row
 from synod.model.unit import DOWN_STATES
 
 
@@ -23,12 +24,16 @@ def has_claim(desk: Desk, unit: UnitName) -> bool:
     return said not in DOWN_STATES and unit not in desk.claims.waived
 
 
-def is_tied(desk: Desk, readiness: Readiness, unit: UnitName) -> bool:
+def is_tied(desk: Desk, unit: UnitName) -> bool:
     """Whether a start has met the claim of a rival, and the log has no word on which of them is to run."""
     if not is_contested(desk, unit) or not desk.seen(unit).is_called or desk.is_being_stopped(unit):
         return False
-    is_decided = any(desk.row(name).is_wanted for name in (unit, *desk.state.edges.conflicts[unit]))
-    return not is_decided and rival_of(desk, readiness, unit) is not None
+    rivals = [desk.row(name) for name in desk.state.edges.conflicts[unit]]
+    return not any(row.is_wanted for row in (desk.row(unit), *rivals)) and any(map(_is_left, rivals))
+
+
+def _is_left(row: Row) -> bool:
+    return row.spec is not None and not row.spec.is_exclusive and not row.is_seen_gone
 
 
 def rival_of(desk: Desk, readiness: Readiness, unit: UnitName) -> UnitName | None:
@@ -42,8 +47,7 @@ def rival_of(desk: Desk, readiness: Readiness, unit: UnitName) -> UnitName | Non
     for name in desk.state.edges.conflicts.get(unit, ()):
         rival = desk.row(name)
         is_up = readiness.is_up(name)
-        is_left = rival.spec is not None and not rival.spec.is_exclusive and not rival.is_seen_gone
-        is_there = is_up or bool(rival.grants) or is_left or (rival.comes_back and is_free)
+        is_there = is_up or bool(rival.grants) or _is_left(rival) or (rival.comes_back and is_free)
         are_wanted = rival.is_wanted and row.is_wanted
         is_weaker = are_wanted and not is_up and (rival.revision, name) < (row.revision, unit)
         if is_there and not is_weaker:

@@ -245,8 +245,8 @@ class Judge:
 
     # What becomes of it?
 
-    def verdict(self, unit: UnitName, path: tuple[UnitName, ...] = ()) -> Verdict:
-        """Say what a wanted unit's start has before it."""
+    def verdict(self, unit: UnitName, path: tuple[UnitName, ...] = (), *, overruled: int = 0) -> Verdict:
+        """Say what a wanted unit's start has before it; a stop in the entry ``overruled`` does not count."""
         holders = self._readiness.holders(unit)
         if holders:
             return Verdict(Prospect.UP, f"{unit} runs on {', '.join(holders)}")
@@ -255,8 +255,9 @@ class Judge:
             return Verdict(Prospect.HOPELESS, f"the units wait for each other: {circle}", is_circle=True)
         if not self._desk.state.cluster_id:
             return Verdict(Prospect.WAITING, "waiting for the cluster's log")
-        obstacle = stands_in_the_way(self._desk.state, unit)
-        if obstacle:
+        obstacle, row = stands_in_the_way(self._desk.state, unit), self._desk.row(unit)
+        is_overruled = row.desired is Desired.STOPPED and row.revision == overruled and not row.lacks
+        if obstacle and not is_overruled:
             return Verdict(Prospect.HOPELESS, obstacle)
         way = (*path, unit)
         return (

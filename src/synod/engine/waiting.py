@@ -37,6 +37,8 @@ class Waiting:
     """Until when other nodes may report what this one has just told them of."""
     revision: int = 0
     """The entry of its own wish, if it needed one."""
+    overrules: int = 0
+    """The entry of the last word before somebody's start of one instance, which needs no entry itself."""
     is_judged: bool = False
     """Whether there was a verdict, so that the next one can wait."""
     is_resting: bool = False

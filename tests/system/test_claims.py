@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Conflicts= with what runs everywhere: the gate of an instance opens for one run at a time."""
+
+import subprocess
+
+import pytest
+
+from .conftest import STARTING, STOPPED, Cluster
+
+pytestmark = pytest.mark.system
+
+BACKUP = "[X-Synod]\nInstances=all\nConflicts=db.service\n[Service]\n"
+SERVICE = f"{BACKUP}ExecStart=/bin/sleep infinity\nRestart=always\n"
+COMMAND = f"{BACKUP}Type=oneshot\nExecStart=/bin/sh -c 'echo >>/run/backups'\n"
+
+
+def test_a_node_that_has_not_heard_of_the_rival_starts_no_instance(cluster: Cluster) -> None:
+    """Seed 67621."""
+    with cluster.units({"backup.service": SERVICE}):
+        for node in ("node1", "node2"):
+            cluster.lab.cut("node3", node)
+        cluster.ok("node1", "systemctl", "start", "db.service")
+        start = cluster.begin("node3", "systemctl", "start", "backup.service")
+        cluster.wait(lambda: not cluster.is_quorate("node3"), "node3 knows that it is cut off")
+        with pytest.raises(subprocess.TimeoutExpired):
+            start.wait(1)
+        cluster.lab.heal()
+        assert cluster.finish(start)[0] != 0
+        assert (cluster.active("db.service"), cluster.active("backup.service")) == (["node1"], [])
+
+
+def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> None:
+    with cluster.units({"backup.service": SERVICE}):
+        for verb in ("start", "restart", "stop", "start"):
+            cluster.ok("node2", "systemctl", verb, "backup.service")
+            assert cluster.active("backup.service") == ([] if verb == "stop" else ["node2"])
+        before = cluster.invocation("node2", "backup.service")
+        cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "backup.service")
+        cluster.wait(lambda: cluster.invocation("node2", "backup.service") != before, "Restart= starts it")
+        cluster.wait(lambda: cluster.active("backup.service") == ["node2"], "it is back")
+        cluster.ok("node3", "systemctl", "start", "db.service")
+        stopped = cluster.last("node2", "backup.service", STOPPED)
+        assert stopped <= cluster.last("node1", "db.service", STARTING)
+
+
+def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
+    """Each end closes the gate; a start that is skipped for that is made a moment later."""
+    again = """: >/run/backups; for i in $(seq 20); do
+        systemctl start backup.service || exit
+        until [ $(wc -l </run/backups) -ge $i ]; do sleep 0.5; done
+    done"""
+    with cluster.units({"backup.service": f"[Unit]\nStartLimitIntervalSec=0\n{COMMAND}"}):
+        cluster.ok("node2", "timeout", "30", "sh", "-c", again)
+        assert cluster.ok("node2", "wc", "-l", "/run/backups") == "20 /run/backups"
