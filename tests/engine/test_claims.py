@@ -75,6 +75,19 @@ def test_an_instance_that_has_to_wait_starts_after_a_stop_of_all(keys: dict[str,
     assert (systemctl(world, "c", "start", "db").status, where(world, "db")) == (0, "c")
 
 
+def test_an_enabled_instance_starts_while_the_boot_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """In a boot gates do not wait, but for this one: it would be skipped and started again for ever."""
+    world = rivals(1)
+    monkeypatch.setattr(world["c"], "_boot_over", lambda _: None)
+    world["c"].enabled = [u("db")]
+    world["c"].power_cut()
+    order = Order(world)
+    world["a"].disk.delay_usec = world["b"].disk.delay_usec = 50 * MSEC
+    world["c"].power_on()
+    becomes(world, lambda: where(world, "db") == "c", "db is up", 10 * SEC)
+    assert order.lines.count("synod-gate@db.service activating c") <= 2
+
+
 def test_an_instance_restarts_without_a_quorum() -> None:
     world = rivals(1)
     systemctl(world, "c", "start", "db")

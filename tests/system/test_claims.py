@@ -12,6 +12,8 @@ pytestmark = pytest.mark.system
 BACKUP = "[X-Synod]\nInstances=all\nConflicts=db.service\n[Service]\n"
 SERVICE = f"{BACKUP}ExecStart=/bin/sleep infinity\nRestart=always\n"
 COMMAND = f"{BACKUP}Type=oneshot\nExecStart=/bin/sh -c 'echo >>/run/backups'\n"
+SLOW = "[Service]\nType=oneshot\nExecStart=/bin/sleep 60\n"
+INSTALL = "[Install]\nWantedBy=multi-user.target\n"
 
 
 def test_a_node_that_has_not_heard_of_the_rival_starts_no_instance(cluster: Cluster) -> None:
@@ -52,3 +54,16 @@ def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
     with cluster.units({"backup.service": f"[Unit]\nStartLimitIntervalSec=0\n{COMMAND}"}):
         cluster.ok("node2", "timeout", "30", "sh", "-c", again)
         assert cluster.ok("node2", "wc", "-l", "/run/backups") == "20 /run/backups"
+
+
+def test_an_enabled_instance_starts_while_the_boot_lasts(cluster: Cluster) -> None:
+    with cluster.units({"backup.service": SERVICE + INSTALL, "slow.service": SLOW + INSTALL}):
+        for unit in ("backup.service", "slow.service"):
+            cluster.dirty.append(("node2", f"/etc/systemd/system/multi-user.target.wants/{unit}"))
+            cluster.ok("node2", "systemctl", "enable", unit)
+        cluster.lab.kill("node2")
+        cluster.lab.boot("node2", wait=False)
+        cluster.wait(lambda: cluster.active("backup.service") == ["node2"], "it is up")
+        assert cluster.property("node2", "slow.service", "ActiveState") == "activating"
+        gate = "synod-gate@backup.service.service"
+        assert cluster.journal("node2", f"UNIT={gate}", f"MESSAGE_ID={STARTING}").count("Starting") <= 2

@@ -26,7 +26,7 @@ from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
 from synod.engine.restarts import Restarts
 from synod.engine.resumption import Resumption
-from synod.engine.rivals import is_tied
+from synod.engine.rivals import is_contested, is_tied
 from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Ending, Wish
@@ -100,7 +100,8 @@ class Clients:
 
     def ask(self, client: int, request: Place | Want | StartUnits | StopUnits) -> None:
         """Take a request that may have to wait."""
-        if self._desk.is_booting and isinstance(request, Place | Want):
+        is_claim = is_contested(self._desk, request.unit) and self._desk.is_being_started(request.unit)
+        if self._desk.is_booting and isinstance(request, Place | Want) and not is_claim:
             return self._ask_at_boot(client, request)
         spec = self._desk.spec(request.unit)
         if isinstance(request, Place) and self._is_moot(request):
