@@ -133,6 +133,7 @@ def test_a_start_is_not_lost_to_the_gate_that_closes_after_the_run_before(
     db = spec("db", instances=None, conflicts="web", after="disk")
     world = cluster(db, on("web", "a"), spec("disk", instances=None))
     world.run(3 * SEC)
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True))  # which is older than all these starts
     behave(world, "disk", start_usec=MSEC)
     systemctl(world, "c", "start", "db")
     world.run(SEC)

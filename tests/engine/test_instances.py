@@ -36,6 +36,17 @@ def test_a_restart_counts_when_there_is_no_news_of_its_middle() -> None:
     assert where(world, "alarm") == "a"
 
 
+@pytest.mark.parametrize(("done", "place"), [(1, "a"), (0, "")])
+def test_a_restart_that_was_not_seen_counts_unless_it_was_cancelled(done: int, place: str) -> None:
+    world = alarmed("on_success")
+    agent = world["c"].agent
+    assert agent is not None
+    for job, count in (("restart", 0), ("", done)):
+        agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), active="active", job=job, jobs_done=count)))
+    world.run(SEC)
+    assert where(world, "alarm") == place
+
+
 def test_a_start_that_fails_before_there_is_news_of_it_counts() -> None:
     world = cluster(on("db", "c", instances=None, on_failure="alarm"), on("alarm", "a"))
     world.run(SEC)

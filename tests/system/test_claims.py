@@ -57,13 +57,14 @@ def test_a_command_runs_as_often_as_it_is_started(cluster: Cluster) -> None:
 
 
 def test_an_enabled_instance_starts_while_the_boot_lasts(cluster: Cluster) -> None:
-    with cluster.units({"backup.service": SERVICE + INSTALL, "slow.service": SLOW + INSTALL}):
-        for unit in ("backup.service", "slow.service"):
+    """It has a name of its own: a boot does not start what another test has stopped."""
+    with cluster.units({"early-backup.service": SERVICE + INSTALL, "slow.service": SLOW + INSTALL}):
+        for unit in ("early-backup.service", "slow.service"):
             cluster.dirty.append(("node2", f"/etc/systemd/system/multi-user.target.wants/{unit}"))
             cluster.ok("node2", "systemctl", "enable", unit)
         cluster.lab.kill("node2")
         cluster.lab.boot("node2", wait=False)
-        cluster.wait(lambda: cluster.active("backup.service") == ["node2"], "it is up")
+        cluster.wait(lambda: cluster.active("early-backup.service") == ["node2"], "it is up")
         assert cluster.property("node2", "slow.service", "ActiveState") == "activating"
-        gate = "synod-gate@backup.service.service"
+        gate = "synod-gate@early-backup.service.service"
         assert cluster.journal("node2", f"UNIT={gate}", f"MESSAGE_ID={STARTING}").count("Starting") <= 2

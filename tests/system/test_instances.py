@@ -22,6 +22,7 @@ def test_the_ends_of_an_instance_start_what_they_name(cluster: Cluster) -> None:
         assert cluster.show("good.service")["desired"] == "stopped"
         cluster.ok("node2", "systemctl", "restart", "each.service")
         cluster.wait(lambda: cluster.active("good.service") == ["node1"], "OnSuccess= is started")
+        assert "OnSuccess= means nothing" not in cluster.journal("node2", "-u", "synod.service")
 
 
 def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:

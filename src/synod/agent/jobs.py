@@ -54,6 +54,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         is_populated=populated,
         was_skipped=is_down and not state.condition_result,
         has_worked=state.has_worked,
+        jobs_done=state.jobs_done,
     )
 
 

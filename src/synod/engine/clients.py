@@ -127,6 +127,7 @@ class Clients:
             one.is_committed = True
         elif self._is_of_own_start(request):
             one.is_committed, one.is_optional = True, self._is_optional(request)
+            one.overrules = self._desk.row(one.unit).revision if is_contested(self._desk, one.unit) else 0
         elif isinstance(request, Want):
             one.wish_at = Usec(self._desk.now + GATE_USEC)
         elif self._is_log_behind(one):

@@ -9,7 +9,7 @@ from synod.base.ids import UnitName
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.proposals import Proposals
 from synod.model.command import Interruption
-from synod.model.unit import AUTO_RESTART, LocalUnit
+from synod.model.unit import AUTO_RESTART, RESTART_JOBS, LocalUnit
 
 
 class Ends:
@@ -41,7 +41,8 @@ def _has_ended(last: LocalUnit, seen: LocalUnit) -> bool:
     if _rests(last):
         return last.active == "inactive" and seen.has_failed
     is_again = seen.active == "activating" and last.active != "activating"
-    return is_again or (_rests(seen) and not seen.was_skipped)
+    is_restarted = last.job in RESTART_JOBS and seen.jobs_done > last.jobs_done
+    return is_again or is_restarted or (_rests(seen) and not seen.was_skipped)
 
 
 def _rests(unit: LocalUnit) -> bool:

@@ -42,6 +42,8 @@ class LocalUnit:
     """Whether a condition of the unit's own has kept it from running when it was started last."""
     has_worked: bool = False
     """Whether its last start went well; that of a oneshot does without it ever being active."""
+    jobs_done: int = 0
+    """Grows with each job that ends well, where news may skip states: a restart may be too fast for it."""
 
     @property
     def is_unclear(self) -> bool:

@@ -6,7 +6,7 @@ It translates D-Bus properties and object paths and decides nothing. Source: org
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
 
@@ -73,6 +73,8 @@ class UnitState:
     state_change_usec: Usec
     """When the state last changed, on CLOCK_REALTIME, for display only; 0 for never."""
 
+    jobs_done: int = field(default=0, compare=False)
+    """How many jobs of it have ended well while it was watched; that alone is no news."""
     has_worked: bool = False
     """Whether the last start went well, of a watched unit that is inactive; see watches.py."""
 

@@ -39,6 +39,7 @@ class _Watch:
     """Whether one had between its last two jobs, as far as is known; else a condition has skipped it."""
     has_worked: bool = False
     """The same, and the job went well."""
+    jobs_done: int = 0
     is_read: bool = False
     last: UnitState | None = None
     is_told: bool = False
@@ -129,6 +130,7 @@ class Watches:
             watch = self._watches[name]
             watch.has_run, watch.has_worked = watch.has_begun, watch.has_begun and result == "done"
             watch.has_begun = watch.has_job = False
+            watch.jobs_done += result == "done"
 
     def was_skipped(self, unit: UnitName) -> None:
         """Note that a condition has skipped the last start before the unit was watched."""
@@ -193,11 +195,14 @@ class Watches:
     async def _refresh(self, watch: _Watch) -> None:
         if self._watches.get(watch.unit) is not watch:
             return
+        done_before = watch.jobs_done
         state = await self._read(watch.unit)
         if self._watches.get(watch.unit) is not watch:
             return
         if state.active_state == "inactive":
             state = replace(state, condition_result=watch.has_run, has_worked=watch.has_worked)
+        elif watch.jobs_done:  # the job that a state shows is not among them, if it has ended since
+            state = replace(state, jobs_done=done_before if state.job_id else watch.jobs_done)
         if state.unit and state.unit != watch.unit:
             self._follow(watch.unit, unit_path(state.unit))
         if state != watch.last or not watch.is_told:

@@ -22,7 +22,7 @@ COMPANY: Final = ("ColocateWith",)
 _COMPULSORY: Final = ("Requires", "BindsTo")
 _EXCLUSIVE_KEYS: Final = (
     "Prefer", "Stickiness", "Priority", "ColocateWith", "SeparateFrom", "FailureLimit", "FailureExpireSec",
-    "StopWhenUnneeded", "OnFailure", "OnSuccess", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart",
+    "StopWhenUnneeded", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart",
     "Manage", "Failback", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
     "OnQuorumLoss",
 )  # fmt: skip
