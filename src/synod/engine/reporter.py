@@ -242,10 +242,18 @@ class Reporter:
         return row.observed.get(me) != active or is_unsure
 
     def _is_early(self, unit: UnitName, active: str) -> bool:
-        """Whether rivals would take a unit for down whose next start may pass, or have passed, its gate."""
+        """Whether others would take a unit for down whose start has not shown yet.
+
+        Rivals must not while a start may pass its gate. And the planner takes the first word of an instance
+        for the outcome of its start: what is to run beside it would go to another node.
+        """
         desk = self._desk
-        may_pass = unit in desk.gates or desk.is_in_doubt(unit)
-        return may_pass and active in DOWN_STATES and is_contested(desk, unit)
+        if active not in DOWN_STATES:
+            return False
+        if is_contested(desk, unit) and (unit in desk.gates or desk.is_in_doubt(unit)):
+            return True
+        is_first = desk.me not in desk.row(unit).observed and not desk.is_exclusive(unit)
+        return is_first and desk.is_being_started(unit) and not desk.seen(unit).job
 
     def tick(self) -> None:
         """Commit the observations that are due."""
