@@ -5,6 +5,7 @@ import pytest
 from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.bus import START_USEC
 from synod.sim.world import World
 
 
@@ -133,12 +134,12 @@ def test_a_stop_that_is_stuck_holds_up_no_start() -> None:
 
 
 def test_the_start_of_an_instance_that_others_come_after_is_told_at_once() -> None:
-    """Seed 75702: other observations are gathered for a tenth of a second."""
+    """Seed 75702: other observations are gathered for a tenth of a second after the agent has them."""
     world = cluster(on("db", "b", instances=None), on("web", "c", after="db"))
     world.run(3 * SEC)
     behave(world, "db", start_usec=SEC)
     order = Order(world)
     world.systemctl("b", "start", u("db"))
-    world.run(50 * MSEC)
+    world.run(START_USEC + 50 * MSEC)
     assert systemctl(world, "c", "start", "web").status == 0
     assert order.index("db active") < order.index("web activating")

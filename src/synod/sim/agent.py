@@ -16,6 +16,7 @@ from synod.engine.requests import LeaveForShutdown, PassReload, Place, ReleaseHo
 from synod.gossip import events as gossip
 from synod.ledger.effects import Ask, Persist
 from synod.model.spec import UnitSpec
+from synod.model.unit import mirror_of
 from synod.sim.alarm import Alarm
 from synod.sim.bus import REFRESH_USEC, Bus
 from synod.sim.clock import Dice, Timekeeper
@@ -236,6 +237,7 @@ class Agent:
                 request = Place(unit=subject, job=self.machine.services.job_of(subject))
             case "want":
                 request = Want(unit=subject)
+                self.bus.glance(mirror_of(subject))
             case "release":
                 seen = self.machine.services.show(subject)
                 request = ReleaseHold(
@@ -248,9 +250,11 @@ class Agent:
         client = self._enter(lambda status, text: exited(waiter, status, text))
         self._waiters[client] = waiter
         asked = events.Asked(client=client, request=request)
-        if isinstance(request, ReleaseHold):
-            # What is known of the hold must not be older than its question.
-            self.bus.read(waiter.unit)
+        if isinstance(request, Place | ReleaseHold):
+            # What is known of the unit and its hold must not be older than the question.
+            self.bus.read(subject)
+            if isinstance(request, ReleaseHold):
+                self.bus.read(waiter.unit)
             self.bus.hear(asked)
         else:
             self.step(asked)

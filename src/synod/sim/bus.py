@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What an agent learns of PID 1 and asks of it, as synod.agent.surroundings and synod.agent.jobs do.
 
-News are late, but in order. While PID 1 executes itself anew (daemon-reexec) it answers nothing: a call has
+News are late, but in order, and those of a start under way are put off (synod.systemd.watches): of a short
+one there may be none. While PID 1 executes itself anew (daemon-reexec) it answers nothing: a call has
 an unknown outcome, and so has one that was made just before; jobs that end meanwhile are missed. When it is
 back everything is read again.
 """
@@ -23,6 +24,8 @@ RECHECK_USEC: Final = 50 * USEC_PER_MSEC
 """Between two attempts to read a unit."""
 REFRESH_USEC: Final = 2 * USEC_PER_SEC
 """Between two looks which units this node answers for."""
+START_USEC: Final = 100 * USEC_PER_MSEC
+"""How long news of a start under way are put off."""
 REPLY_USEC: Final = 1 * USEC_PER_MSEC
 """How long the reply to a call may take."""
 
@@ -68,6 +71,9 @@ class Bus:
         self._calls: dict[int, tuple[effects.RunJob, int]] = {}
         """Jobs that are waited for, by their number, and when PID 1 was called."""
         self._signalled: dict[UnitName, None] = {}
+        self._put_off: dict[UnitName, int] = {}
+        """When units that are starting will be read."""
+        self._jobs_done: dict[UnitName, int] = {}
         self._told: dict[UnitName, LocalUnit | None] = {}
         """What was said last of each unit; None: whatever it is, it is news."""
         self._watched: dict[UnitName, None] = {}
@@ -120,13 +126,34 @@ class Bus:
         is_known = unit in self._watched and unit not in self._signalled
         if not is_known or self._host.is_reexecuting:
             return
-        self._signalled[unit] = self._witnessed[unit] = None
+        self._witnessed[unit], told = None, self._told.get(unit)
+        if told is not None and told.active == "inactive" and self._host.services.job_of(unit):
+            self._read_later(unit)
+        else:
+            self.glance(unit)
+
+    def glance(self, unit: UnitName) -> None:
+        """Read a unit in a moment, also if that was put off."""
+        if unit not in self._watched:
+            return
+        self._signalled[unit] = None
 
         def read() -> None:
-            del self._signalled[unit]
+            self._signalled.pop(unit, None)
             self.read(unit)
 
         self._later(self._dice.below(USEC_PER_MSEC), read)
+
+    def _read_later(self, unit: UnitName) -> None:
+        if unit in self._put_off:
+            return
+        due = self._put_off[unit] = self._clock.now + START_USEC
+
+        def read() -> None:
+            if self._put_off.get(unit) == due:
+                self.read(unit)
+
+        self._later(START_USEC, read)
 
     def job_new(self, unit: UnitName) -> None:
         """Tell of any job of a gate, whoever has asked for it."""
@@ -135,6 +162,7 @@ class Bus:
 
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Tell of any job that was too slow, or cancelled: by systemctl, another job, or a shutdown."""
+        self._jobs_done[unit] = self._jobs_done.get(unit, 0) + (result == "done")
         self.signal(unit)
         if result in ("canceled", "timeout") and unit in self._watched and not self._host.is_reexecuting:
             self.hear(events.JobDropped(unit=unit, is_late=result == "timeout"))
@@ -163,11 +191,18 @@ class Bus:
     def _look(self, unit: UnitName) -> LocalUnit | None:
         known = self._show(unit)
         is_news = self._told.get(unit) != known
-        self._told[unit] = known
-        return known if is_news else None
+        return self._note(known) if is_news else None
+
+    def _note(self, known: LocalUnit) -> LocalUnit:
+        """Return a unit as it is told, with the count of its jobs: that alone is no news."""
+        self._told[known.unit] = known
+        self._put_off.pop(known.unit, None)
+        done = self._jobs_done.get(known.unit, 0) if known.active != "inactive" else 0
+        return replace(known, jobs_done=done) if done else known
 
     def read(self, unit: UnitName) -> None:
         """Read a unit; what is news is heard of."""
+        self._put_off.pop(unit, None)
         known = self._look(unit) if not self._host.is_reexecuting else None
         if known is not None:
             self.hear(events.UnitSeen(unit=known))
@@ -186,8 +221,7 @@ class Bus:
         if self._host.is_reexecuting:
             self._later(RECHECK_USEC, lambda: self._look_now(effect))
             return
-        known = self._told[effect.unit] = self._show(effect.unit)
-        self.hear(events.Looked(look=effect.look, unit=known))
+        self.hear(events.Looked(look=effect.look, unit=self._note(self._show(effect.unit))))
 
     # Jobs
 
@@ -215,8 +249,7 @@ class Bus:
             self._later(RECHECK_USEC, lambda: self._tell(effect, result))
             return
         is_out = self._host.is_reexecuting
-        known = unclear(effect.unit) if is_out else self._show(effect.unit)
-        self._told[effect.unit] = known
+        known = self._note(unclear(effect.unit) if is_out else self._show(effect.unit))
         text = f"Unit {effect.unit} not found." if result == "error" else ""
         self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))
 
