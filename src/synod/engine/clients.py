@@ -14,11 +14,12 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.boot import BootWishes
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
-from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
-from synod.engine.grace import NEWS_USEC, Grace
+from synod.engine.effects import Extend
+from synod.engine.grace import Grace
 from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
-from synod.engine.leftovers import GATE_USEC, Leftovers
+from synod.engine.leftovers import Leftovers
+from synod.engine.lobby import STATUS_USEC, Lobby
 from synod.engine.memos import Memos
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
@@ -29,24 +30,16 @@ from synod.engine.resumption import Resumption
 from synod.engine.rivals import is_contested, is_tied
 from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
-from synod.model.command import Desired, Ending, Wish
-from synod.model.recovery import is_held_up
+from synod.engine.wishing import Wishing
+from synod.model.command import Ending
 from synod.model.rows import barred
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
-from synod.model.state import Change
-from synod.model.tickets import lack
 from synod.model.unit import AUTO_RESTART, bound_of, mirror_of
-from synod.model.wishes import holder, pulled_in
 
-PRIORITY_INFO: Final = 6
 NO_START: Final = ("", "stop")
 """Types of a unit's job by which nobody waits for its gate."""
 ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
-STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""How long a start takes before anybody is told what it waits for, and how long one text stands at least:
-each costs PID 1 a message, and most starts are over sooner.
-"""
 JUDGE_USEC: Final = Usec(50 * USEC_PER_MSEC)
 """Between two verdicts on a start that waits: to judge 50 at every event took longer than the starts."""
 VERDICT_USEC: Final = Usec(4 * USEC_PER_MSEC)
@@ -72,15 +65,14 @@ class Clients:
         self._judge = judge
         self._keeper = keeper
         self._mirrors = mirrors
-        self._proposals = proposals
-        self._herald = herald
-        self._waiting: dict[int, Waiting] = {}
         self.grace: Final = Grace(desk)
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self.leftovers: Final = Leftovers(desk, mirrors)
         self.restarts: Final = Restarts(desk, keeper, self.call_offs)
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
+        self.lobby: Final = Lobby(desk, mirrors, self._resumption)
+        self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
         self._judge_at = NEVER
         self._is_put_off = False
         self.touched: dict[UnitName, None] = {}
@@ -89,9 +81,9 @@ class Clients:
     @property
     def deadline(self) -> Usec | None:
         """When the first of them has waited long enough."""
-        if not self._waiting:
+        if not self.lobby.waiting:
             return None
-        waiting = self._waiting.values()
+        waiting = self.lobby.waiting.values()
         marks = [one.news_until for one in waiting if one.news_until > self._desk.now]
         marks += [one.tell_at for one in waiting if one.shown != one.told and one.tell_at > self._desk.now]
         marks += [one.wish_at for one in waiting if one.wish_at != NEVER]
@@ -108,11 +100,8 @@ class Clients:
             return self._dismiss(client, request)
         patience = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         one = Waiting(client, request, self._desk.now, Usec(self._desk.now + patience))
-        one.news_until, one.tell_at = self.grace.until(request.unit), Usec(self._desk.now + STATUS_USEC)
-        self._waiting[client] = one
-        if isinstance(request, Want):
-            self._mirrors.awaited[request.unit] = self._mirrors.awaited.get(request.unit, 0) + 1
-            self._desk.touch([request.unit])
+        one.news_until = self.grace.until(request.unit)
+        self.lobby.enter(one)
         if not isinstance(request, StartUnits | StopUnits):
             self._desk.put(Extend(client=client, span=Usec(patience + ANSWER_USEC)))
         one.is_early = isinstance(request, Place | Want) and self._resumption.is_pending
@@ -128,12 +117,8 @@ class Clients:
         elif self._is_of_own_start(request):
             one.is_committed, one.is_optional = True, self._is_optional(request)
             one.overrules = self._desk.row(one.unit).revision if is_contested(self._desk, one.unit) else 0
-        elif isinstance(request, Want):
-            one.wish_at = Usec(self._desk.now + GATE_USEC)
-        elif self._is_log_behind(one):
-            one.wish_at = Usec(self._desk.now + NEWS_USEC)
         else:
-            self._wish(one)
+            self._wishing.begin(one)
 
     def _is_moot(self, request: Place) -> bool:
         """Whether a gate has been left behind: its unit is not to start any more, or only later.
@@ -149,7 +134,7 @@ class Clients:
         if request.job in NO_START and verdict.prospect is Prospect.HOPELESS:
             text = verdict.text
             self._desk.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
-        self._reply(client, ExitStatus.SUCCESS, text)
+        self.lobby.reply(client, ExitStatus.SUCCESS, text)
 
     def _is_of_own_start(self, request: Place | Want | StartUnits | StopUnits) -> bool:
         """Whether a start of the keeper's own brought the question about, which is nobody's wish.
@@ -175,109 +160,7 @@ class Clients:
         if isinstance(request, Place):
             self._keeper.everywhere.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
-        self._reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
-
-    # The wish
-
-    def _wish_when_due(self, one: Waiting) -> None:
-        if isinstance(one.request, Want):
-            is_due = self._desk.is_settled and not self._is_idle(one.unit)  # a gate has said it
-        else:
-            is_due = not self._is_log_behind(one)
-        if is_due or one.wish_at <= self._desk.now:
-            one.wish_at = NEVER
-            if isinstance(one.request, Want) and self.leftovers.is_wished(one.unit, one.asked_at):
-                one.is_committed = True
-            else:
-                self._wish(one)
-
-    def _is_log_behind(self, one: Waiting) -> bool:
-        """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
-        spec = self._desk.spec(one.unit) if not isinstance(one.request, StopUnits) else None
-        rows = map(self._desk.row, spec.requisite if spec is not None else ())
-        return any(not (row.desired or row.is_seen_up) and self._readiness.is_up(row.unit) for row in rows)
-
-    def _wish(self, one: Waiting) -> None:
-        request = one.request
-        if isinstance(request, StopUnits):
-            return self._propose(one, [request.unit], Desired.STOPPED)
-        spec = self._desk.spec(request.unit)
-        if isinstance(request, Place) and spec is not None and not spec.is_exclusive:
-            here = self._desk.state.nodes.get(self._desk.me)
-            reason = barred(spec, here) if here is not None else ""
-            if self._desk.row(request.unit).lacks:
-                reason = f"it needs {lack(self._desk.row(request.unit), self._desk.state.tickets)}"
-            if reason:
-                return self._end(one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}")
-            one.overrules = self._desk.row(request.unit).revision
-            if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
-                return self._propose(one, [request.unit], Desired.STARTED)
-            return self._propose(
-                one, [name for name in spec.pulled_in if self._is_idle(name)], Desired.STARTED
-            )
-        known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
-        is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
-        is_more_wanted = is_for_all or self._is_idle(request.unit)
-        return self._propose(one, [request.unit] if is_more_wanted else [], Desired.STARTED)
-
-    def _missing(self, one: Waiting) -> list[NodeName]:
-        """List the nodes without the instance that ``synodctl start`` wants there (Instances=all)."""
-        row = self._desk.row(one.unit)
-        if not isinstance(one.request, StartUnits) or row.spec is None or row.spec.is_exclusive:
-            return []
-        holders, nodes = self._readiness.holders(one.unit), self._desk.state.nodes
-        return [
-            name
-            for name in sorted(row.reports)
-            if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
-        ]
-
-    def _is_idle(self, unit: UnitName) -> bool:
-        """Whether saying "start" would change anything."""
-        rows = self._desk.state.rows
-        if unit not in rows or rows[unit].spec is None:
-            return True
-        for name in pulled_in(rows, unit):
-            row = rows[name]
-            is_idle = (
-                (not row.is_wanted or row.kept is not None or is_held_up(row, self._desk.state.nodes))
-                if row.spec is None or row.spec.is_exclusive
-                else not self._readiness.is_up(name)
-            )
-            if is_idle or holder(rows, name) is not None:
-                return True
-        return False
-
-    def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
-        if not units:
-            one.is_committed = True
-            return
-        left = dict.fromkeys(units)
-        for unit in units:
-
-            def settled(change: Change | None, unit: UnitName = unit) -> None:
-                left.pop(unit, None)
-                if change is None or one.client not in self._waiting:
-                    return
-                if change.refusal:
-                    self._end(one, ExitStatus.FAILURE, change.refusal)
-                    return
-                one.is_committed = not left
-                if isinstance(one.request, Place) and not left:
-                    self.leftovers.wished(one.unit, one.asked_at)
-                one.revision = self._desk.row(one.unit).revision if unit == one.unit else one.revision
-                if (
-                    isinstance(one.request, StartUnits | StopUnits)
-                    and not one.request.is_waiting
-                    and not left
-                ):
-                    self._end(one, ExitStatus.SUCCESS, "")
-
-            if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
-                wish = self._herald.wish(unit)
-            else:
-                wish = Wish(unit=unit, desired=desired, node=self._desk.me)
-            self._proposals.put(wish, settled, patience=Usec(one.deadline - self._desk.now))
+        self.lobby.reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
 
     # The verdict
 
@@ -289,24 +172,24 @@ class Clients:
         is_due = self._judge_at <= self._desk.now
         self._is_put_off = not is_due
         if is_due:
-            self._judge_at = Usec(self._desk.now + max(JUDGE_USEC, VERDICT_USEC * len(self._waiting)))
+            self._judge_at = Usec(self._desk.now + max(JUDGE_USEC, VERDICT_USEC * len(self.lobby.waiting)))
         is_calm = not is_due and self._desk.is_settled
-        for one in list(self._waiting.values()):
+        for one in list(self.lobby.waiting.values()):
             if is_calm and one.is_resting and one.request.unit not in touched:
                 continue
             one.is_resting = False
             if one.is_early and not self._resumption.is_pending:
                 self._begin(one)
             if one.wish_at != NEVER:
-                self._wish_when_due(one)
+                self._wishing.say_when_due(one)
             if self.call_offs.is_called_off(one):
                 self.call_offs.take_back(one)
-                self._end(one, ExitStatus.SUCCESS, "its start was called off")
+                self.lobby.end(one, ExitStatus.SUCCESS, "its start was called off")
             elif one.is_committed and self._desk.is_settled:
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:
-                self._show(one, "waiting for the cluster's log to accept the wish")
-            if one.client in self._waiting and not one.is_early:
+                self.lobby.show(one, "waiting for the cluster's log to accept the wish")
+            if one.client in self.lobby.waiting and not one.is_early:
                 self._resumption.note(one)
         self.call_offs.look()
 
@@ -314,21 +197,20 @@ class Clients:
         match one.request:
             case StopUnits():
                 if not self._desk.row(one.unit).grants and not self._readiness.is_up(one.unit):
-                    self._end(one, ExitStatus.SUCCESS, "")
+                    self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
             case Place() if self._keeper.is_open(one.unit):
                 self._keeper.passed(one.unit)
                 self.call_offs.passed(one)
-                self._end(one, ExitStatus.SUCCESS, "")
+                self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
             case Place() if is_tied(self._desk, one.unit):
-                one.is_committed = False
-                self._propose(one, [one.unit], Desired.STARTED)
+                self._wishing.break_tie(one)
             case Want() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(one.unit):
-                self._end(one, ExitStatus.SUCCESS, "")
+                self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
             case Want() if self._desk.row(one.unit).is_done:
-                self._end(one, ExitStatus.SUCCESS, "")
+                self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
             case _ if is_due or self._readiness.is_up(one.unit):
                 one.is_judged = True
@@ -342,26 +224,38 @@ class Clients:
         if end is not None and (row.has_been_up or end.was_skipped) and not isinstance(one.request, Want):
             # As on one node, where the start of what has done its work is no failure, nor what is skipped.
             what = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
-            self._end_away(one, f"{one.unit} {what} on {end.node}")
+            self.lobby.end_away(one, f"{one.unit} {what} on {end.node}")
         elif verdict.prospect is Prospect.HOPELESS and self._desk.now < one.news_until:
-            self._show(one, f"waiting for news: {verdict.text}")
+            self.lobby.show(one, f"waiting for news: {verdict.text}")
         elif verdict.prospect is Prospect.HOPELESS:
-            self._end(one, ExitStatus.FAILURE, verdict.text)
+            self.lobby.end(one, ExitStatus.FAILURE, verdict.text)
         elif verdict.prospect is Prospect.WAITING:
             self._wait_on(one, verdict.text)
         elif isinstance(one.request, Place):
             spec, grant = self._desk.spec(one.unit), self._desk.grant(one.unit)
             if grant is not None and not grant.is_revoked:
-                self._show(one, f"{verdict.text}; waiting until it may start here as well")
+                self.lobby.show(one, f"{verdict.text}; waiting until it may start here as well")
             elif (spec is not None and spec.is_exclusive) and not self._readiness.exported(one.unit):
                 where = ", ".join(self._readiness.holders(one.unit))
-                self._end_away(one, f"{one.unit} runs on {where}, not here")
+                self.lobby.end_away(one, f"{one.unit} runs on {where}, not here")
         elif isinstance(one.request, StartUnits):
             missing = self._missing(one)
             if missing:
-                self._show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
+                self.lobby.show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
             else:
-                self._end(one, ExitStatus.SUCCESS, "")
+                self.lobby.end(one, ExitStatus.SUCCESS, "")
+
+    def _missing(self, one: Waiting) -> list[NodeName]:
+        """List the nodes without the instance that ``synodctl start`` wants there (Instances=all)."""
+        row = self._desk.row(one.unit)
+        if not isinstance(one.request, StartUnits) or row.spec is None or row.spec.is_exclusive:
+            return []
+        holders, nodes = self._readiness.holders(one.unit), self._desk.state.nodes
+        return [
+            name
+            for name in sorted(row.reports)
+            if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
+        ]
 
     def _wait_on(self, one: Waiting, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""
@@ -369,62 +263,14 @@ class Clients:
         has_failed = is_known and self._readiness.under_way(one.unit) == {AUTO_RESTART}
         is_in_vain = one.is_optional and not self._judge.is_rising(one.unit)
         if is_in_vain or (has_failed and self._is_optional(one.request)):
-            self._end(one, ExitStatus.FAILURE, text)
+            self.lobby.end(one, ExitStatus.FAILURE, text)
         else:
-            self._show(one, text)
-
-    def _end_away(self, one: Waiting, text: str) -> None:
-        """Answer a start that another node has made."""
-        if isinstance(one.request, Place):
-            self._desk.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
-            self._desk.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
-        self._end(one, ExitStatus.SUCCESS, text)
-
-    def _show(self, one: Waiting, text: str) -> None:
-        one.shown = text
-        if one.told != text and one.tell_at <= self._desk.now:
-            one.told, one.tell_at = text, Usec(self._desk.now + STATUS_USEC)
-            self._desk.put(ShowStatus(client=one.client, text=text))
+            self.lobby.show(one, text)
 
     def tick(self) -> None:
         """Give up on whoever has waited long enough."""
-        for one in list(self._waiting.values()):
+        for one in list(self.lobby.waiting.values()):
             if one.deadline <= self._desk.now:
-                self._end(
+                self.lobby.end(
                     one, ExitStatus.TIMEOUT, f"gave up waiting: {one.shown or 'no answer from the cluster'}"
                 )
-
-    def gone(self, client: int) -> bool:
-        """Forget a client that hung up; its wish stays. Return whether it was waiting."""
-        one = self._waiting.get(client)
-        if one is not None:
-            self._forget(one)
-        return one is not None
-
-    def _end(self, one: Waiting, status: ExitStatus, text: str) -> None:
-        self._forget(one)
-        if status and isinstance(one.request, Place | Want):
-            self._desk.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
-        if status == ExitStatus.FAILURE and isinstance(one.request, Place):
-            self._desk.put(TurnAway(unit=one.unit, text=text))
-        self._reply(one.client, status, text)
-        if status and isinstance(one.request, Want):
-            self._end_dependants(one.unit, status, text)
-
-    def _end_dependants(self, provider: UnitName, status: ExitStatus, text: str) -> None:
-        """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
-        for one in list(self._waiting.values()):
-            spec = self._desk.spec(one.unit) if isinstance(one.request, Place) else None
-            if spec is not None and provider in spec.needed:
-                self._end(one, status, f"{one.unit} requires {provider}: {text}")
-
-    def _forget(self, one: Waiting) -> None:
-        self._resumption.forget(one)
-        if self._waiting.pop(one.client, None) is not None and isinstance(one.request, Want):
-            self._mirrors.awaited[one.unit] -= 1
-            if not self._mirrors.awaited[one.unit]:
-                del self._mirrors.awaited[one.unit]
-            self._desk.touch([one.unit])
-
-    def _reply(self, client: int, status: ExitStatus, text: str) -> None:
-        self._desk.put(Reply(client=client, status=status, text=text))

@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The wish behind a client's question (safety rule 6.1): whether the log needs it, and when it is said."""
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.base.usec import Usec
+from synod.engine.desk import Desk
+from synod.engine.grace import NEWS_USEC
+from synod.engine.herald import Herald
+from synod.engine.leftovers import GATE_USEC, Leftovers
+from synod.engine.lobby import Lobby
+from synod.engine.proposals import Proposals
+from synod.engine.readiness import Readiness
+from synod.engine.requests import Place, StartUnits, StopUnits, Want
+from synod.engine.verdict import Judge
+from synod.engine.waiting import NEVER, Waiting
+from synod.model.command import Desired, Wish
+from synod.model.recovery import is_held_up
+from synod.model.rows import barred
+from synod.model.state import Change
+from synod.model.tickets import lack
+from synod.model.wishes import holder, pulled_in
+
+
+class Wishing:
+    """Brings wishes into the log; ``Waiting.is_committed`` tells when one is there."""
+
+    def __init__(
+        self,
+        desk: Desk,
+        readiness: Readiness,
+        judge: Judge,
+        proposals: Proposals,
+        herald: Herald,
+        leftovers: Leftovers,
+        lobby: Lobby,
+    ) -> None:
+        self._desk = desk
+        self._readiness = readiness
+        self._judge = judge
+        self._proposals = proposals
+        self._herald = herald
+        self._leftovers = leftovers
+        self._lobby = lobby
+
+    def begin(self, one: Waiting) -> None:
+        """Say the wish of a client now, or put it off."""
+        if isinstance(one.request, Want):
+            one.wish_at = Usec(self._desk.now + GATE_USEC)
+        elif self._is_log_behind(one):
+            one.wish_at = Usec(self._desk.now + NEWS_USEC)
+        else:
+            self._say(one)
+
+    def break_tie(self, one: Waiting) -> None:
+        """Let the log decide between two claims: the later word counts."""
+        one.is_committed = False
+        self._propose(one, [one.unit], Desired.STARTED)
+
+    def say_when_due(self, one: Waiting) -> None:
+        """Say a wish that was put off, if the reason for that is gone or its time is up."""
+        if isinstance(one.request, Want):
+            is_due = self._desk.is_settled and not self._is_idle(one.unit)  # a gate has said it
+        else:
+            is_due = not self._is_log_behind(one)
+        if is_due or one.wish_at <= self._desk.now:
+            one.wish_at = NEVER
+            if isinstance(one.request, Want) and self._leftovers.is_wished(one.unit, one.asked_at):
+                one.is_committed = True
+            else:
+                self._say(one)
+
+    def _is_log_behind(self, one: Waiting) -> bool:
+        """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
+        spec = self._desk.spec(one.unit) if not isinstance(one.request, StopUnits) else None
+        rows = map(self._desk.row, spec.requisite if spec is not None else ())
+        return any(not (row.desired or row.is_seen_up) and self._readiness.is_up(row.unit) for row in rows)
+
+    def _say(self, one: Waiting) -> None:
+        request = one.request
+        if isinstance(request, StopUnits):
+            return self._propose(one, [request.unit], Desired.STOPPED)
+        spec = self._desk.spec(request.unit)
+        if isinstance(request, Place) and spec is not None and not spec.is_exclusive:
+            here = self._desk.state.nodes.get(self._desk.me)
+            reason = barred(spec, here) if here is not None else ""
+            if self._desk.row(request.unit).lacks:
+                reason = f"it needs {lack(self._desk.row(request.unit), self._desk.state.tickets)}"
+            if reason:
+                return self._lobby.end(one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}")
+            one.overrules = self._desk.row(request.unit).revision
+            if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
+                return self._propose(one, [request.unit], Desired.STARTED)
+            return self._propose(
+                one, [name for name in spec.pulled_in if self._is_idle(name)], Desired.STARTED
+            )
+        known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
+        is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
+        is_more_wanted = is_for_all or self._is_idle(request.unit)
+        return self._propose(one, [request.unit] if is_more_wanted else [], Desired.STARTED)
+
+    def _is_idle(self, unit: UnitName) -> bool:
+        """Whether saying "start" would change anything."""
+        rows = self._desk.state.rows
+        if unit not in rows or rows[unit].spec is None:
+            return True
+        for name in pulled_in(rows, unit):
+            row = rows[name]
+            is_idle = (
+                (not row.is_wanted or row.kept is not None or is_held_up(row, self._desk.state.nodes))
+                if row.spec is None or row.spec.is_exclusive
+                else not self._readiness.is_up(name)
+            )
+            if is_idle or holder(rows, name) is not None:
+                return True
+        return False
+
+    def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
+        if not units:
+            one.is_committed = True
+            return
+        left = dict.fromkeys(units)
+        for unit in units:
+
+            def settled(change: Change | None, unit: UnitName = unit) -> None:
+                left.pop(unit, None)
+                if change is None or one.client not in self._lobby.waiting:
+                    return
+                if change.refusal:
+                    self._lobby.end(one, ExitStatus.FAILURE, change.refusal)
+                    return
+                one.is_committed = not left
+                if isinstance(one.request, Place) and not left:
+                    self._leftovers.wished(one.unit, one.asked_at)
+                one.revision = self._desk.row(one.unit).revision if unit == one.unit else one.revision
+                if (
+                    isinstance(one.request, StartUnits | StopUnits)
+                    and not one.request.is_waiting
+                    and not left
+                ):
+                    self._lobby.end(one, ExitStatus.SUCCESS, "")
+
+            if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
+                wish = self._herald.wish(unit)
+            else:
+                wish = Wish(unit=unit, desired=desired, node=self._desk.me)
+            self._proposals.put(wish, settled, patience=Usec(one.deadline - self._desk.now))
