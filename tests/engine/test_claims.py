@@ -11,6 +11,7 @@ from synod.engine.effects import Effect
 from synod.engine.events import Event, Looked, UnitSeen
 from synod.engine.proposals import PATIENCE_USEC
 from synod.engine.requests import StartUnits, StopUnits
+from synod.model.unit import gate_of
 from synod.sim.machine import Machine
 from synod.sim.world import World
 
@@ -197,3 +198,20 @@ def test_a_claim_does_not_count_while_the_news_of_its_end_is_on_its_way() -> Non
     world.systemctl("c", "start", u("db"))
     world.run(3 * SEC)
     assert not have_met(order)
+
+
+@pytest.mark.parametrize("verb", ["cancel", "stop"])
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_the_gate_ends_with_a_start_that_waited_for_its_claim(verb: str, has_quorum: bool) -> None:
+    """No claim follows that would open it: it would fail when its time is up."""
+    world = rivals(1)
+    if has_quorum:
+        world["a"].disk.delay_usec = world["b"].disk.delay_usec = world["c"].disk.delay_usec = 100 * MSEC
+    else:
+        cut_off(world, "c")
+    world.systemctl("c", "start", u("db"))
+    world.run(10 * MSEC)
+    systemctl(world, "c", verb, "db")
+    world.run(SEC)
+    gate = world["c"].services.show(gate_of(u("db")))
+    assert (gate.active, where(world, "db")) == ("inactive", "")

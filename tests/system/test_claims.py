@@ -31,6 +31,19 @@ def test_a_node_that_has_not_heard_of_the_rival_starts_no_instance(cluster: Clus
         assert (cluster.active("db.service"), cluster.active("backup.service")) == (["node1"], [])
 
 
+def test_the_gate_ends_with_a_start_that_waited_for_its_claim(cluster: Cluster) -> None:
+    gate = "synod-gate@backup.service.service"
+    with cluster.units({"backup.service": SERVICE}):
+        for node in ("node1", "node2"):
+            cluster.lab.cut("node3", node)
+        cluster.ok("node3", "systemctl", "start", "--no-block", "backup.service")
+        cluster.wait(lambda: cluster.property("node3", gate, "StatusText"), "the gate says why it waits")
+        cluster.ok("node3", "systemctl", "stop", "backup.service")
+        cluster.lab.heal()
+        cluster.wait(lambda: cluster.property("node3", gate, "ActiveState") == "inactive", "the gate ends")
+        assert cluster.active("backup.service") == []
+
+
 def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> None:
     with cluster.units({"backup.service": SERVICE}):
         for verb in ("start", "restart", "stop", "start"):

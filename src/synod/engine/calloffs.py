@@ -9,6 +9,7 @@ from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
 from synod.engine.proposals import Proposals
 from synod.engine.requests import Place
+from synod.engine.rivals import is_contested
 from synod.engine.verdict import Judge
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Wish
@@ -45,7 +46,9 @@ class CallOffs:
     def is_called_off(self, one: Waiting) -> bool:
         """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
         desk, seen = self._desk, self._desk.seen(one.unit)
-        if not isinstance(one.request, Place) or one.revision == 0 or seen.is_unclear:
+        # A claim needs no wish, but without its start there is none, and the gate would never open.
+        is_of_note = one.revision != 0 or (one.is_committed and is_contested(desk, one.unit))
+        if not isinstance(one.request, Place) or not is_of_note or seen.is_unclear:
             return False
         one.has_job = one.has_job or bool(seen.job)
         one.has_joined = one.has_joined or seen.active == "activating"
