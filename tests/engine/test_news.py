@@ -14,6 +14,7 @@ from scenario import (
     cluster,
     node_of,
     on,
+    premise,
     row,
     said,
     spec,
@@ -185,6 +186,39 @@ def test_late_news_of_an_earlier_start_does_not_call_off_the_next_one() -> None:
     start = world.systemctl("b", "start", u("web"))
     assert world.wait(start, 20 * SEC).status == 0
     becomes(world, lambda: where(world, "web") == "b", "the later word counts")
+
+
+def refused_provider(seed: int = 0) -> World:
+    """Return a cluster in which the await for db has just failed, before the gate of web was heard."""
+    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"), seed=seed)
+    world.run(3 * SEC)
+    synodctl(world, "c", Drain(node=NodeName("a"), is_drained=True))
+    world["b"].news_usec = 600 * MSEC
+    assert systemctl(world, "b", "start", "web").status == 1
+    premise(not row(world, "web").is_wanted, "the question of the gate is on its way")
+    behave(world, "db", start_usec=3 * SEC)
+    synodctl(world, "c", Drain(node=NodeName("a"), is_drained=False))
+    return world
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_start_that_fails_with_its_await_is_not_taken_for_one_that_was_called_off(seed: int) -> None:
+    """Seed 1599: as when the gate is heard first, the wish stays."""
+    world = refused_provider(seed)
+    world.run(3 * SEC)
+    assert row(world, "web").is_wanted
+
+
+def test_the_next_start_after_that_can_be_called_off() -> None:
+    world = refused_provider()
+    world["b"].news_usec = 2 * MSEC
+    world.run(700 * MSEC)
+    synodctl(world, "c", StopUnits(unit=u("web"), is_waiting=True))
+    world.systemctl("b", "start", u("web"))
+    world.run(50 * MSEC)
+    systemctl(world, "b", "stop", "web")
+    world.run(5 * SEC)
+    assert where(world, "web") == ""
 
 
 @pytest.mark.parametrize("seed", range(10))

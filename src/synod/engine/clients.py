@@ -183,8 +183,7 @@ class Clients:
             if one.wish_at != NEVER:
                 self._wishing.say_when_due(one)
             if self.call_offs.is_called_off(one):
-                self.call_offs.take_back(one)
-                self.lobby.end(one, ExitStatus.SUCCESS, "its start was called off")
+                self._call_off(one)
             elif one.is_committed and self._desk.is_settled:
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:
@@ -192,6 +191,11 @@ class Clients:
             if one.client in self.lobby.waiting and not one.is_early:
                 self._resumption.note(one)
         self.call_offs.look()
+
+    def _call_off(self, one: Waiting) -> None:
+        if not self.lobby.has_lost_an_await(one):  # which is nobody's word
+            self.call_offs.take_back(one)
+        self.lobby.end(one, ExitStatus.SUCCESS, "its start was called off")
 
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
         match one.request:

@@ -12,6 +12,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.desk import Desk
 from synod.engine.effects import Reply, ShowStatus, TurnAway
+from synod.engine.felling import NEWS_USEC
 from synod.engine.keeper import PRIORITY_WARNING
 from synod.engine.mirrors import Mirrors
 from synod.engine.requests import Place, Want
@@ -34,12 +35,15 @@ class Lobby:
         self._resumption = resumption
         self.waiting: Final[dict[int, Waiting]] = {}
         """By the number of the client, in the order in which they have asked."""
+        self._refused: dict[UnitName, Usec] = {}
+        """When the last await of each provider has failed, if none has asked since."""
 
     def enter(self, one: Waiting) -> None:
         """Let a client wait."""
         one.tell_at = Usec(self._desk.now + STATUS_USEC)
         self.waiting[one.client] = one
         if isinstance(one.request, Want):
+            self._refused.pop(one.unit, None)
             self._mirrors.awaited[one.unit] = self._mirrors.awaited.get(one.unit, 0) + 1
             self._desk.touch([one.unit])
 
@@ -70,10 +74,17 @@ class Lobby:
 
     def _end_dependants(self, provider: UnitName, status: ExitStatus, text: str) -> None:
         """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
+        self._refused[provider] = self._desk.now
         for one in list(self.waiting.values()):
             spec = self._desk.spec(one.unit) if isinstance(one.request, Place) else None
             if spec is not None and provider in spec.needed:
                 self.end(one, status, f"{one.unit} requires {provider}: {text}")
+
+    def has_lost_an_await(self, one: Waiting) -> bool:
+        """Whether a start ends for an await that failed while the question of its gate was on its way."""
+        spec = self._desk.spec(one.unit)
+        ends = (self._refused.get(name) for name in (spec.needed if spec is not None else ()))
+        return any(end is not None and end + NEWS_USEC > one.asked_at for end in ends)
 
     def gone(self, client: int) -> bool:
         """Forget a client that hung up; its wish stays. Return whether it was waiting."""
