@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
+from scenario import MSEC, SEC, Order, behave, cluster, on, row, spec, systemctl, u, where
 
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
@@ -569,6 +569,36 @@ def test_a_node_that_is_cut_off_cannot_know_of_a_stop_that_has_passed_its_barrie
     world["b"].services.crash(u("web"))
     world.run(500 * MSEC)
     assert (where(world, "db"), where(world, "web")) == ("", "b")
+
+
+def test_a_gate_may_open_beside_an_earlier_start_of_the_same_node(monkeypatch: Patch) -> None:
+    """Seed 87821: PID 1 orders the two."""
+    waits_for_no_earlier_start(monkeypatch)
+    world = cluster(on("db", "a"), on("web", "a", after="db"))
+    behave(world, "db", start_usec=SEC)
+    world.run(3 * SEC)
+    order = Order(world)
+    world.systemctl("a", "start", u("db"))
+    world.run(400 * MSEC)
+    systemctl(world, "a", "start", "web")
+    assert order.index("db active") < order.index("web activating")
+
+
+def test_no_start_waits_for_an_earlier_one_that_goes_down_with_another() -> None:
+    """Seed 68562: on one node the stop job would have taken the place of that start."""
+    db, web = on("db", "a", stop_propagated_from="disk"), on("web", "b", after="db", instances=None)
+    world = cluster(on("disk", "c"), db, web)
+    behave(world, "db", start_usec=2 * SEC)
+    world.run(3 * SEC)
+    systemctl(world, "c", "start", "disk")
+    order = Order(world)
+    world.systemctl("a", "start", u("db"))
+    world.run(400 * MSEC)
+    start = world.systemctl("b", "start", u("web"))
+    world.run(100 * MSEC)
+    world.synodctl("c", StopUnits(unit=u("disk"), is_waiting=False))
+    assert world.wait(start).status == 0
+    assert "db active a" not in order.lines
 
 
 def test_an_engine_that_does_nothing_is_caught(monkeypatch: Patch) -> None:

@@ -12,6 +12,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.effects import Effect
 from synod.model.unit import DOWN_JOBS, hold_of, subject_of
+from synod.model.wishes import holder
 from synod.sim.agent import Agent
 from synod.sim.checkers import NEWS_USEC, STILL_USEC, Checker, Machines, is_active
 from synod.sim.clock import Clock
@@ -119,8 +120,8 @@ class SequenceChecker(Checker):
         is_done = spec.instances != 1 and (was_up or has_worked)
         if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
             return False
-        row = machine.agent.node.desk.row(unit) if machine.agent is not None else None
-        if row is not None and (any(row.lacks.values()) or row.held):
+        desk = machine.agent.node.desk if machine.agent is not None else None
+        if desk is not None and (any(desk.row(unit).lacks.values()) or holder(desk.state.rows, unit)):
             return False  # it is stopped for want of its ticket, or with another unit
         return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
 
