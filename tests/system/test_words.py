@@ -7,7 +7,7 @@ from textwrap import dedent
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, ROOT, STARTED, STOPPED, STOPPING, Cluster
+from .conftest import NODES, ONE_RELEASE, ROOT, STARTED, STARTING, STOPPED, STOPPING, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 
@@ -52,6 +52,16 @@ def test_of_two_commands_that_overlap_the_later_one_counts(cluster: Cluster) -> 
         assert cluster.ask("node2", "stop", unit="slow.service")[0] == 0
         assert cluster.finish(restart)[0] != 0
         cluster.wait(lambda: not cluster.show("slow.service")["placed_on"], "the grant is given back")
+
+
+def test_a_provider_that_is_stopped_in_its_start_has_not_done_its_work(cluster: Cluster) -> None:
+    provider = f"[X-Synod]\nNodes=node1\n{SERVICE}Type=notify\n"
+    user = f"[X-Synod]\nNodes=node2\nRequires=unready.service\nAfter=unready.service\n{SERVICE}"
+    with cluster.units({"unready.service": provider, "hasty.service": user}):
+        start = cluster.begin("node2", "systemctl", "start", "hasty.service")
+        cluster.wait(lambda: cluster.moments("node1", "unready.service", STARTING), "the provider starts")
+        cluster.ok("node1", "systemctl", "stop", "unready.service")
+        assert (cluster.finish(start)[0], cluster.active("hasty.service")) == (1, [])
 
 
 def test_a_restart_does_not_hold_up_a_move(cluster: Cluster) -> None:

@@ -200,24 +200,30 @@ async def test_nobody_waits_for_a_unit_that_is_not_watched(watches, host):
 
 
 @pytest.mark.parametrize(
-    ("signals", "results", "has_run", "has_worked"),
+    ("signals", "has_run", "has_worked"),
     [
-        ([False], ["done"], False, False),  # skipped by a condition
-        ([True, False], ["done"], True, True),
-        ([True, False], ["canceled"], True, False),
-        ([True, False], ["failed"], True, False),
-        ([True, None], ["done"], False, False),  # its automatic restart was skipped
+        ("inactive =done", False, False),  # skipped by a condition
+        ("activating inactive =done", True, True),
+        ("activating deactivating inactive =done", True, True),  # it has an ExecStop=
+        ("activating inactive =canceled", True, False),
+        ("activating inactive =failed", True, False),
+        ("activating auto-restart =done", False, False),  # its automatic restart was skipped
+        ("activating =canceled activating deactivating inactive =done", True, False),  # stopped in its start
+        ("activating =canceled activating inactive =done", True, True),  # another start has joined
+        ("active =done active deactivating inactive =done", True, False),
     ],
 )
 async def test_the_outcome_of_a_start_outlives_what_the_manager_remembers(
-    host, watches, signals, results, has_run, has_worked
+    host, watches, signals, has_run, has_worked
 ):
     watches.add("db.service")
     await host.answer("dead")
-    for is_up in signals:
-        watches.changed(unit_path("db.service"), is_up=is_up is not False, is_restarting=is_up is None)
-    for result in results:
-        watches.job_removed("db.service", result)
+    for word in signals.split():
+        if word.startswith("="):
+            watches.job_removed("db.service", word[1:])
+        else:
+            active = word.replace("auto-restart", "activating")
+            watches.changed(unit_path("db.service"), active, is_restarting=active != word)
     await host.answer("dead")
     state = watches.last("db.service")
     assert (state.condition_result, state.has_worked) == (has_run, has_worked)
@@ -227,8 +233,8 @@ async def test_a_start_is_read_when_it_is_over_or_has_lasted(watches, host):
     watches.add("a.service")
     await host.answer("dead")
     watches.job_new("a.service")
-    watches.changed(unit_path("a.service"), is_up=True, has_job=True)
+    watches.changed(unit_path("a.service"), "activating", has_job=True)
     assert watches._queue.empty()
     await host.answer("start")
-    watches.changed(unit_path("a.service"), is_up=True)
+    watches.changed(unit_path("a.service"), "activating")
     assert not watches._queue.empty()

@@ -16,7 +16,8 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine import effects, events
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
-from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of, subject_of, unclear
+from synod.model.tally import Tally
+from synod.model.unit import AUTO_RESTART, LocalUnit, bound_of, hold_of, mirror_of, subject_of, unclear
 from synod.sim.clock import Dice, Timekeeper
 from synod.sim.services import ServiceManager
 
@@ -73,11 +74,10 @@ class Bus:
         self._signalled: dict[UnitName, None] = {}
         self._put_off: dict[UnitName, int] = {}
         """When units that are starting will be read."""
-        self._jobs_done: dict[UnitName, int] = {}
         self._told: dict[UnitName, LocalUnit | None] = {}
         """What was said last of each unit; None: whatever it is, it is news."""
         self._watched: dict[UnitName, None] = {}
-        self._witnessed: dict[UnitName, None] = {}
+        self._tallies: dict[UnitName, Tally] = {}
         self._is_reading = False
 
     # News
@@ -123,23 +123,23 @@ class Bus:
 
     def signal(self, unit: UnitName) -> None:
         """Note that PID 1 said that a unit changed; it is read a moment later."""
-        is_known = unit in self._watched and unit not in self._signalled
-        if not is_known or self._host.is_reexecuting:
+        if unit not in self._watched or self._host.is_reexecuting:
             return
-        self._witnessed[unit], told = None, self._told.get(unit)
-        if told is not None and told.active == "inactive" and self._host.services.job_of(unit):
+        known, told = self._host.services.show(unit), self._told.get(unit)
+        self._tally(unit).changed(known.active, is_restarting=known.sub == AUTO_RESTART)
+        if told is not None and told.active == "inactive" and known.job:
             self._read_later(unit)
         else:
             self.glance(unit)
 
     def glance(self, unit: UnitName) -> None:
         """Read a unit in a moment, also if that was put off."""
-        if unit not in self._watched:
+        if unit not in self._watched or unit in self._signalled:
             return
         self._signalled[unit] = None
 
         def read() -> None:
-            self._signalled.pop(unit, None)
+            del self._signalled[unit]
             self.read(unit)
 
         self._later(self._dice.below(USEC_PER_MSEC), read)
@@ -162,9 +162,11 @@ class Bus:
 
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Tell of any job that was too slow, or cancelled: by systemctl, another job, or a shutdown."""
-        self._jobs_done[unit] = self._jobs_done.get(unit, 0) + (result == "done")
+        if unit not in self._watched or self._host.is_reexecuting:
+            return
+        self._tally(unit).job_removed(result)
         self.signal(unit)
-        if result in ("canceled", "timeout") and unit in self._watched and not self._host.is_reexecuting:
+        if result in ("canceled", "timeout"):
             self.hear(events.JobDropped(unit=unit, is_late=result == "timeout"))
 
     def _wanted(self) -> dict[UnitName, None]:
@@ -177,16 +179,23 @@ class Bus:
             wanted |= dict.fromkeys((unit, hold_of(unit)))
         return wanted
 
-    def _show(self, unit: UnitName) -> LocalUnit:
-        """Return a unit; how its last start went is known only to an agent that has had signals of it.
+    def _tally(self, unit: UnitName) -> Tally:
+        """Return what was heard of a unit; PID 1 knows of an earlier skip while a hold keeps it loaded."""
+        if unit not in self._tallies:
+            self._tallies[unit], services = Tally(), self._host.services
+            if services.show(unit).was_skipped and services.show(hold_of(unit)).is_up:
+                self._tallies[unit].was_skipped()
+        return self._tallies[unit]
 
-        That it was skipped can be asked of PID 1 while the hold, or a failure, keeps it loaded.
-        """
-        known = self._host.services.show(unit)
-        if (known.has_worked or known.was_skipped) and unit not in self._witnessed:
-            is_loaded = known.has_failed or self._host.services.show(hold_of(unit)).is_up
-            return replace(known, has_worked=False, was_skipped=known.was_skipped and is_loaded)
-        return known
+    def _show(self, unit: UnitName) -> LocalUnit:
+        """Return a unit; how the last job of an inactive one went is known only from signals."""
+        known, tally = self._host.services.show(unit), self._tally(unit)
+        tally.read(known.active)
+        is_inactive = known.active == "inactive"
+        was_skipped = not tally.has_run if is_inactive else known.was_skipped and known.is_down
+        has_worked = is_inactive and tally.has_worked
+        is_same = (known.was_skipped, known.has_worked) == (was_skipped, has_worked)
+        return known if is_same else replace(known, was_skipped=was_skipped, has_worked=has_worked)
 
     def _look(self, unit: UnitName) -> LocalUnit | None:
         known = self._show(unit)
@@ -197,7 +206,7 @@ class Bus:
         """Return a unit as it is told, with the count of its jobs: that alone is no news."""
         self._told[known.unit] = known
         self._put_off.pop(known.unit, None)
-        done = self._jobs_done.get(known.unit, 0) if known.active != "inactive" else 0
+        done = self._tally(known.unit).jobs_done if known.active != "inactive" else 0
         return replace(known, jobs_done=done) if done else known
 
     def read(self, unit: UnitName) -> None:
@@ -231,7 +240,7 @@ class Bus:
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
     def _call(self, effect: effects.RunJob) -> None:
-        self._calls[effect.job], self._witnessed[effect.unit] = (effect, self._clock.now), None
+        self._calls[effect.job] = (effect, self._clock.now)
         if self._host.is_reexecuting:
             self._ended(effect, "unknown")
         else:

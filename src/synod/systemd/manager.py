@@ -368,9 +368,8 @@ class Manager:
             state, sub = (plain(signal.body[1].get(key, "")) for key in ("ActiveState", "SubState"))
             # It is "activating" then, and nothing runs: the second one may be about to skip it.
             is_restarting = sub.startswith("auto-restart") or sub == "condition"
-            is_up = state in ("active", "activating")
             has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
-            self._watches.changed(signal.path, is_up=is_up, is_restarting=is_restarting, has_job=has_job)
+            self._watches.changed(signal.path, state, is_restarting=is_restarting, has_job=has_job)
         elif signal.interface == MANAGER:
             self._manager_signal(signal.member, signal.body)
 

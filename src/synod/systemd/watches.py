@@ -16,6 +16,7 @@ from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
+from synod.model.tally import Tally
 from synod.systemd.bus import CallError, NotConnectedError
 from synod.systemd.unitstate import UnitState, unit_path
 
@@ -33,13 +34,7 @@ class _Watch:
     is_queued: bool = False
     was_up: bool = False
     has_job: bool = False
-    has_begun: bool = False
-    """Whether a signal has shown it up since its last job ended."""
-    has_run: bool = True
-    """Whether one had between its last two jobs, as far as is known; else a condition has skipped it."""
-    has_worked: bool = False
-    """The same, and the job went well."""
-    jobs_done: int = 0
+    tally: Tally = field(default_factory=Tally)
     is_read: bool = False
     last: UnitState | None = None
     is_told: bool = False
@@ -104,13 +99,14 @@ class Watches:
         watch = self._watches.get(unit)
         return watch.last if watch else None
 
-    def changed(self, path: str, *, is_up: bool = False, is_restarting: bool = False,
+    def changed(self, path: str, active: str = "", *, is_restarting: bool = False,
                 has_job: bool = False) -> None:  # fmt: skip
-        """Note that the object at this path changed, whether the signal shows it up, or only about to be."""
+        """Note that the object at this path changed, with the ActiveState that the signal shows, if any."""
         for unit in self._units_by_path.get(path, ()):
             self._watches[unit].has_job = has_job
-            self._watches[unit].was_up = is_up
-            self._watches[unit].has_begun = (self._watches[unit].has_begun or is_up) and not is_restarting
+            self._watches[unit].was_up = active in ("active", "activating")
+            if active:
+                self._watches[unit].tally.changed(active, is_restarting=is_restarting)
             self._stir(self._watches[unit])
 
     def is_loaded(self, unit: UnitName) -> bool:
@@ -127,16 +123,14 @@ class Watches:
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Note how a start ended: PID 1 forgets a unit that has done its work, and that it has."""
         for name in self._units_by_path.get(unit_path(unit), ()):
-            watch = self._watches[name]
-            watch.has_run, watch.has_worked = watch.has_begun, watch.has_begun and result == "done"
-            watch.has_begun = watch.has_job = False
-            watch.jobs_done += result == "done"
+            self._watches[name].has_job = False
+            self._watches[name].tally.job_removed(result)
 
     def was_skipped(self, unit: UnitName) -> None:
         """Note that a condition has skipped the last start before the unit was watched."""
         watch = self._watches.get(unit)
         if watch is not None:
-            watch.has_run = watch.has_worked  # unless another one was seen to its end meanwhile
+            watch.tally.was_skipped()
 
     def resync(self) -> None:
         """Read and report everything again: signals were missed."""
@@ -195,14 +189,15 @@ class Watches:
     async def _refresh(self, watch: _Watch) -> None:
         if self._watches.get(watch.unit) is not watch:
             return
-        done_before = watch.jobs_done
+        tally, done_before = watch.tally, watch.tally.jobs_done
         state = await self._read(watch.unit)
         if self._watches.get(watch.unit) is not watch:
             return
+        tally.read(state.active_state)
         if state.active_state == "inactive":
-            state = replace(state, condition_result=watch.has_run, has_worked=watch.has_worked)
-        elif watch.jobs_done:  # the job that a state shows is not among them, if it has ended since
-            state = replace(state, jobs_done=done_before if state.job_id else watch.jobs_done)
+            state = replace(state, condition_result=tally.has_run, has_worked=tally.has_worked)
+        elif tally.jobs_done:  # the job that a state shows is not among them, if it has ended since
+            state = replace(state, jobs_done=done_before if state.job_id else tally.jobs_done)
         if state.unit and state.unit != watch.unit:
             self._follow(watch.unit, unit_path(state.unit))
         if state != watch.last or not watch.is_told:
