@@ -68,6 +68,8 @@ class Behaviour:
     """Stops after which it runs on, from now on."""
     failures: int = 0
     """Starts that fail, from now on."""
+    is_unclean: bool = False
+    """Whether a stop leaves it failed, as a program does that exits with 143, or a killed ExecStartPre=."""
     is_skipped: bool = False
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False

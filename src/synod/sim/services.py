@@ -315,10 +315,13 @@ class ServiceManager:
             self._move(name, "active", "running")
 
     def _stopped(self, name: UnitName) -> None:
-        is_stuck = self._unit(name).behaviour.resists()
-        if not is_stuck:
-            self._end_processes(name)
-        self._move(name, *(("active", "running") if is_stuck else ("inactive", "dead")))
+        unit = self._unit(name)
+        if unit.behaviour.resists():
+            self._move(name, "active", "running")
+            return
+        self._end_processes(name)
+        unit.result = "exit-code" if unit.behaviour.is_unclean else unit.result
+        self._move(name, *(("failed", "failed") if unit.behaviour.is_unclean else ("inactive", "dead")))
 
     def _fail(self, name: UnitName) -> None:
         unit = self._unit(name)

@@ -205,10 +205,11 @@ def draw_behaviour(dice: Dice) -> Behaviour:
 
 
 def draw_resistance(dice: Dice, behaviour: Behaviour) -> None:
-    """Let some services outlast a stop: they run on, or leave a process behind for too long."""
+    """Let some services outlast a stop: they run on, or leave a process behind; and some fail in it."""
     behaviour.stuck = dice.pick((*(0 for _ in range(20)), 1, 3))
     if dice.chance(0.05):
         behaviour.linger_usec = 12 * USEC_PER_SEC
+    behaviour.is_unclean = dice.chance(0.15)
 
 
 def draw_devices(dice: Dice, world: World) -> None:
