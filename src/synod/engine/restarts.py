@@ -2,7 +2,8 @@
 """Restarts of this node's units, from the job's first half to the end of its second.
 
 The hold asks once, for the restart. A stop that takes the place of that job asks nobody, and the gate of the
-second half asks long after the command: neither could be told for what it is without this.
+second half asks long after the command: neither could be told for what it is without this. Nor does
+a stop ask that takes the place of a start: the hold comes up only after its unit.
 
 A shutdown cancels the job in the same way, and the agent may hear of it later. To take that for a stop would
 keep the unit from being taken over; so PID 1 is asked first, for the drain gets its job at the same moment.
@@ -13,7 +14,8 @@ from synod.base.usec import Usec
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
-from synod.model.unit import DRAIN, RESTART_JOBS
+from synod.engine.waiting import NEVER
+from synod.model.unit import DRAIN, RESTART_JOBS, LocalUnit, hold_of
 
 
 class Restarts:
@@ -25,7 +27,10 @@ class Restarts:
         self._call_offs = call_offs
         self._begun: dict[UnitName, Usec] = {}
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
-        """Those that were cancelled, until PID 1 has been read: when they began, and the last word then."""
+        """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
+
+        Of a start there may have been no news: it began NEVER.
+        """
 
     def look(self, unit: UnitName) -> None:
         """Follow the job of a unit."""
@@ -44,6 +49,8 @@ class Restarts:
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""
         desk, begun = self._desk, self._begun.get(unit)
+        if begun is None and self._keeper.is_open(unit) and desk.seen(hold_of(unit)).is_down:
+            begun = NEVER
         if begun is None or is_late or unit in self._dropped or desk.grant(unit) is None:
             return
         if not self._call_offs.has_other_cause(unit, begun):
@@ -53,7 +60,7 @@ class Restarts:
             desk.doubt(DRAIN)
 
     def take_ended(self) -> dict[UnitName, int]:
-        """Return, once, the units whose restart somebody has ended, with their revision at that time."""
+        """Return, once, the units whose start or restart somebody has ended, with their revision then."""
         desk, ended = self._desk, dict[UnitName, int]()
         for unit in list(self._dropped):
             if desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN):
@@ -61,8 +68,16 @@ class Restarts:
             (begun, revision), seen = self._dropped.pop(unit), desk.seen(unit)
             self._keeper.undecided.pop(unit, None)
             desk.touch([unit])
-            is_off = seen.job == "stop" or (not seen.job and (seen.is_down or seen.active == "deactivating"))
+            is_off = _is_stopped(seen, is_restart=begun != NEVER)
             is_word = desk.seen(DRAIN).is_up and not self._call_offs.has_other_cause(unit, begun)
             if is_off and is_word and seen.load != "masked":
                 ended[unit] = revision
         return ended
+
+
+def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:
+    """Whether a unit whose job was cancelled goes down for that; a start may not have begun, or be over."""
+    if seen.job:
+        return seen.job == "stop"
+    has_ended = seen.is_down and (is_restart or not (seen.was_skipped or seen.has_worked))
+    return has_ended or seen.active == "deactivating"
