@@ -20,6 +20,7 @@ from synod.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUni
 from synod.systemd.cgroup import GROUPED
 from synod.systemd.jobs import JobResult, Jobs
 from synod.systemd.observer import Observer
+from synod.systemd.pace import Pace
 from synod.systemd.rows import Rows
 from synod.systemd.shim import plain
 from synod.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
@@ -62,6 +63,7 @@ class Manager:
         self._bus = bus
         self._observer = observer
         self._jobs = Jobs()
+        self._pace = Pace(self.ping)
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
@@ -106,6 +108,7 @@ class Manager:
 
     async def _run_job(self, member: str, unit: UnitName, mode: str, *, urgent: bool) -> JobResult:
         async def enqueue() -> str:
+            await self._pace.admit()
             return str((await self._call(member, "ss", unit, mode)).body[0])
 
         async def aside() -> str:

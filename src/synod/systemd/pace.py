@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Hands jobs to PID 1 in bursts, so that it looks up in between.
+
+PID 1 takes all calls that wait before it runs any job, and then runs all jobs without a look at its sockets
+(manager_dispatch_run_queue() of systemd). Most of them fork. Meanwhile it takes no feed of the fuse, which
+resets the node after less than five seconds (safety rule 3.6).
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from synod.base.errors import SynodError
+
+BURST: Final = 16
+"""Jobs in one go: a feed may wait 250 ms, and a fork of a PID 1 with 1,000 units takes 5 to 25."""
+REST_SEC: Final = 0.01
+"""After a burst: PID 1 turns to its jobs only when it has nothing else to do."""
+PATIENCE_SEC: Final = 5.0
+"""With a PID 1, or a bus, that does not answer: the calls themselves will tell."""
+
+
+class Pace:
+    """``ping`` returns when PID 1 has answered."""
+
+    def __init__(self, ping: Callable[[], Awaitable[None]]) -> None:
+        self._ping = ping
+        self._turn = asyncio.Lock()
+        self._calls = 0
+        """Since the last rest."""
+        self._last = 0.0
+
+    async def admit(self) -> None:
+        """Return when one more job may be enqueued, in the order of the calls; mostly at once."""
+        async with self._turn:
+            now = asyncio.get_running_loop().time
+            if now() - self._last >= REST_SEC:
+                self._calls = 0
+            elif self._calls >= BURST:
+                await self._rest()
+                self._calls = 0
+            self._calls, self._last = self._calls + 1, now()
+
+    async def _rest(self) -> None:
+        with contextlib.suppress(SynodError, TimeoutError):
+            async with asyncio.timeout(PATIENCE_SEC):
+                await self._ping()  # it has taken the calls
+                await asyncio.sleep(REST_SEC)
+                await self._ping()  # and has run their jobs
