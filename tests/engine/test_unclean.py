@@ -5,7 +5,7 @@ import pytest
 from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.requests import MoveTo
+from synod.engine.requests import MoveTo, StopUnits
 from synod.model.command import Desired
 from synod.sim.world import World
 
@@ -51,3 +51,42 @@ def test_a_stop_is_no_setback(is_unclean: bool) -> None:
     assert systemctl(world, "b", "restart", "db").status == 0
     world.run(SEC)
     assert (where(world, "db"), row(world, "db").setbacks) == ("b", {})
+
+
+def alarmed() -> World:
+    """Return a cluster with units on b and c that follow the end of db on a."""
+    db = on("db", "a", on_failure="alarm", on_success="cheer")
+    world = cluster(db, on("alarm", "b"), on("cheer", "c"))
+    world.run(3 * SEC)
+    return world
+
+
+@pytest.mark.parametrize(
+    ("is_unclean", "msec", "started"), [(False, 3000, "c"), (True, 3000, "b"), (True, 500, "b")]
+)
+def test_a_stop_that_fails_is_no_success(is_unclean: bool, msec: int, started: str) -> None:
+    world = alarmed()
+    behave(world, "db", is_unclean=is_unclean, start_usec=2 * SEC)
+    world.systemctl("a", "start", u("db"))
+    world.run(msec * MSEC)
+    systemctl(world, "a", "stop", "db")
+    world.run(SEC)
+    assert where(world, "alarm") + where(world, "cheer") == started
+
+
+def test_an_old_failure_does_not_count_for_a_start_that_never_began() -> None:
+    db = on("db", "a", on_failure="alarm", after="disk")
+    world = cluster(db, on("alarm", "b"), on("disk", "c"))
+    world.run(3 * SEC)
+    behave(world, "db", failures=1)
+    behave(world, "disk", start_usec=5 * SEC)
+    assert systemctl(world, "a", "start", "db").status == 1
+    world.run(SEC)
+    systemctl(world, "b", "stop", "alarm")
+    for node, name in (("c", "disk"), ("b", "db")):
+        world.systemctl(node, "start", u(name))
+        world.run(500 * MSEC)
+    assert row(world, "db").grants
+    synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    assert where(world, "alarm") == ""

@@ -93,7 +93,7 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         Release(unit=DB, node=A, epoch=Epoch(9), ending=Ending.FAILED, reason="r", was_up=True),
-        "990caa64622e73657276696365a16109a66661696c6564a172c3c2c2",
+        "9a0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2",
     ),
     (
         Observe(node=A, observations=(Observation(unit=DB, active="active", is_stopped=True),), applied=7),
@@ -187,6 +187,10 @@ OLDER: list[tuple[Command, str]] = [
     (
         Release(unit=DB, node=A, epoch=Epoch(9), ending=Ending.FAILED, reason="r"),
         "960caa64622e73657276696365a16109a66661696c6564a172",
+    ),
+    (
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=Ending.FAILED, reason="r", was_up=True),
+        "990caa64622e73657276696365a16109a66661696c6564a172c3c2c2",
     ),
     (
         Observe(node=A, observations=(Observation(unit=DB, active="active"),)),

@@ -29,5 +29,5 @@ def test_what_follows_from_an_end(ending: Ending, has_run: bool, started: UnitNa
         edges.replace(None, spec)
     rows[DB].desired, rows[DB].observed = Desired.STARTED, {NodeName("a"): "inactive"}
     wishes = Wishes(rows, edges, 7)
-    wishes.ended(rows[DB], ending, has_run=has_run)
+    wishes.ended(rows[DB], ending, has_run=has_run, is_unclean=False)
     assert [unit for unit, row in rows.items() if row.revision == 7] == ([started] if started else [])

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.desk import EPOCH_NONE
-from synod.model.command import Desired, Release
+from synod.model.command import Desired, Ending, Release
 from synod.model.memo import Memo
 from synod.model.rows import Row
 from synod.model.unit import MOVING_STATES, RESTART_JOBS, LocalUnit
@@ -36,6 +36,8 @@ class Course:
     word: int = 0
     """The entry of the last stop that this node has heard of, or a later one."""
     was_up: bool = False
+    was_moving: bool = False
+    """Whether it was seen on its way up or down in any try: a failure is not that of an earlier grant."""
     is_released: bool = False
     failure: str = ""
     is_prepared: bool = False
@@ -52,6 +54,7 @@ class Course:
     def follow(self, seen: LocalUnit) -> None:
         """Note whether the next agent may take it for an end, if it finds the unit down."""
         is_moving = seen.active in MOVING_STATES
+        self.was_moving = self.was_moving or is_moving
         is_free = self.was_tried and not self.was_shut and not seen.is_up
         self.has_begun = is_free and (self.has_begun or is_moving)
 
@@ -59,6 +62,10 @@ class Course:
         """Whether a unit that is down failed in this try: a start that is skipped leaves an old failure."""
         is_old = seen.was_skipped and not self.was_up
         return bool(self.failure) or (seen.active == "failed" and not is_old)
+
+    def is_unclean(self, ending: Ending, seen: LocalUnit) -> bool:
+        """Whether a stop has left the unit failed."""
+        return ending is Ending.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
 
     def is_overtaken(self, row: Row, seen: LocalUnit) -> bool:
         """Note the log's word; return whether it is a stop that has come in the middle of a restart.

@@ -338,6 +338,7 @@ class Keeper:
         return Release(
             unit=unit, node=self._desk.me, epoch=course.epoch, ending=ending, reason=reason, was_up=was_up,
             was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
+            is_unclean=course.is_unclean(ending, seen),
         )  # fmt: skip
 
     def _give_back(self, course: Course, proof: Release) -> None:

@@ -218,6 +218,8 @@ class Release:
     """Whether it never ran, by a condition of its own: that is no success."""
     has_worked: bool = False
     """Whether it did its work without ever being active, as a oneshot does."""
+    is_unclean: bool = False
+    """Whether its stop has left it failed, as a program does that exits with 143: that is no success."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

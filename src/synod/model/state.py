@@ -398,7 +398,7 @@ class ClusterState:
             is_upheld = wishes.is_upheld(row.unit)
             note_failure(row, self.nodes, self.specs, command, is_upheld=is_upheld)
         has_run = command.was_up or (command.ending is not Ending.STOPPED and not command.was_skipped)
-        wishes.ended(row, command.ending, has_run=has_run)
+        wishes.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
         wishes.settle()
         again = self._ask_again(row, index, is_moved=grant.is_revoked)
         self._readopt(row, index)  # the grant of a node that is going may have kept the old annotation

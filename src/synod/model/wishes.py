@@ -121,10 +121,10 @@ class Wishes:
         if row.spec is not None:
             self._summon(row, row.spec.on_failure if has_failed else row.spec.on_success)
 
-    def ended(self, row: Row, ending: Ending, *, has_run: bool) -> None:
+    def ended(self, row: Row, ending: Ending, *, has_run: bool, is_unclean: bool) -> None:
         """Draw the conclusions from the end of an instance, which has no grant any more."""
-        if has_run and (ending is not Ending.STOPPED or row.desired is Desired.STOPPED):
-            self.went_down(row, has_failed=ending is Ending.FAILED)
+        if (has_run or is_unclean) and (ending is not Ending.STOPPED or row.desired is Desired.STOPPED):
+            self.went_down(row, has_failed=ending is Ending.FAILED or is_unclean)
         if row.failure is not None and ending is Ending.FAILED and row.ends_when_failed:
             failure = row.failure
             self.stop(row.unit)
