@@ -90,3 +90,15 @@ def test_an_old_failure_does_not_count_for_a_start_that_never_began() -> None:
     synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=True))
     world.run(SEC)
     assert where(world, "alarm") == ""
+
+
+def test_a_provider_that_a_new_agent_finds_stopping_was_not_skipped() -> None:
+    """Seed 27013: no signal had shown it up, and what requires a unit that is skipped starts."""
+    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=2 * SEC, stop_usec=2 * SEC)
+    start = world.systemctl("b", "start", u("web"))
+    wait_for_start(world, "a")
+    world["a"].kill_agent()
+    systemctl(world, "a", "stop", "db")
+    assert (world.wait(start).status, where(world, "web")) == (1, "")

@@ -31,9 +31,12 @@ class Tally:
         """Take the ActiveState that was read; a signal may be newer."""
         if self.is_alive is None:
             self.is_alive = active not in DOWN_STATES
+            self.has_begun = self.has_sunk = active == "deactivating"  # no condition has skipped that
 
     def changed(self, active: str, *, is_restarting: bool) -> None:
         """Take the signal PropertiesChanged; a restart is "activating" before its conditions are checked."""
+        if active == "deactivating":
+            self.read(active)
         is_up = active in ("active", "activating") and not is_restarting
         self.has_begun = (self.has_begun or is_up) and not is_restarting
         self.has_risen = self.has_risen or (is_up and not self.is_alive)
