@@ -102,3 +102,17 @@ def test_a_provider_that_a_new_agent_finds_stopping_was_not_skipped() -> None:
     world["a"].kill_agent()
     systemctl(world, "a", "stop", "db")
     assert (world.wait(start).status, where(world, "web")) == (1, "")
+
+
+def test_a_command_that_has_outlived_its_cancelled_job_was_not_stopped() -> None:
+    """It is over when the agent gets to read it, and another start has seen it to its end."""
+    world = cluster(on("db", "a"))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=520 * MSEC, is_brief=True)
+    world.systemctl("b", "start", u("db"))
+    wait_for_start(world, "a")
+    world["a"].news_usec = 400 * MSEC
+    for verb in ("cancel", "start"):
+        world.systemctl("a", verb, u("db"))
+    world.run(3 * SEC)
+    assert row(world, "db").is_done

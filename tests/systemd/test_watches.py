@@ -238,3 +238,16 @@ async def test_a_start_is_read_when_it_is_over_or_has_lasted(watches, host):
     await host.answer("start")
     watches.changed(unit_path("a.service"), "activating")
     assert not watches._queue.empty()
+
+
+async def test_a_unit_that_is_found_stopping_was_neither_skipped_nor_has_it_worked(host, watches):
+    watches.add("db.service")
+    await settle()
+    _, answer = host.reads.get_nowait()
+    answer.set_result(brief_state("db.service", active_state="deactivating"))
+    await settle()
+    watches.changed(unit_path("db.service"), "inactive")
+    watches.job_removed("db.service", "done")
+    await host.answer("dead")
+    state = watches.last("db.service")
+    assert (state.condition_result, state.has_worked) == (True, False)
