@@ -86,7 +86,7 @@ class Holds:
         self._let_go([client for client, (unit, _) in self._asking.items() if self._desk.yields(unit)])
 
     def _stop_without_question(self, unit: UnitName, revision: int) -> None:
-        """Commit a stop that has ended a start or a restart: no hold was up that would have asked."""
+        """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
         is_said = unit in self._keeper.only_here or any(name == unit for name, _ in self._asking.values())
         if not is_said and self._is_said_here(unit):  # else both jobs had come before its question
             self._keeper.only_here[unit] = revision
