@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts that PID 1 calls off after their gates have said the wish: it is taken back with them."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 from synod.base.ids import UnitName
 from synod.base.usec import Usec
@@ -23,62 +23,119 @@ class CallOffs:
         self._judge = judge
         self._keeper = keeper
         self._proposals = proposals
+        self._asking: dict[UnitName, Waiting] = {}
+        """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
         self._passed: dict[UnitName, Waiting] = {}
+        self._dropped: dict[UnitName, bool] = {}
+        """Those of them whose job was dropped, and whether the gate was open then."""
+        self._denied: dict[UnitName, None] = {}
+        """Units whose wish is being taken back."""
+        keeper.undecided.extend((self._asking, self._dropped, self._denied))
 
     def passed(self, one: Waiting) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._passed[one.unit] = one
+        self._dropped.pop(one.unit, None)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
         if unit in self._passed:
-            self._passed[unit].is_dropped = True
+            self._dropped[unit] = self._keeper.is_open(unit)
+        if unit in self._asking or unit in self._passed:
+            self._desk.doubt(unit)
 
-    def look(self) -> None:
-        """Follow the starts that have passed their gates."""
+    def is_unsure(self, one: Waiting) -> bool:
+        """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
+        return one.unit in self._asking and self._desk.is_in_doubt(one.unit)
+
+    def look(self, waiting: Container[int]) -> None:
+        """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
+        for unit in [unit for unit, one in self._asking.items() if one.client not in waiting]:
+            self._let_go(unit)
         for unit, one in list(self._passed.items()):
-            is_off = one.is_dropped and self.is_called_off(one)
-            if is_off:
-                self.take_back(one)
+            is_off = unit in self._dropped and self._look_at_dropped(one)
             if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
                 del self._passed[unit]
+                if self._dropped.pop(unit, None) is not None:
+                    self._desk.touch([unit])
+
+    def _look_at_dropped(self, one: Waiting) -> bool:
+        """Take a wish back if its start had not begun, else that is a stop (engine.restarts); say if so."""
+        unit, seen = one.unit, self._desk.seen(one.unit)
+        if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
+            self.take_back(one)
+            return True
+        if not self._desk.is_in_doubt(unit):
+            del self._dropped[unit]
+            self._desk.touch([unit])
+        return False
 
     def is_called_off(self, one: Waiting) -> bool:
         """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
+        if not isinstance(one.request, Place):
+            return False
+        unit = one.unit
+        is_past = self._keeper.is_open(unit) and not self._desk.seen(unit).is_still
+        is_gone = self._is_gone(one, is_past=is_past or self._keeper.is_starting(unit))
+        if one.has_job:
+            self._asking[unit] = one
+        elif self._asking.get(unit) is one:
+            self._let_go(unit)
+        return is_gone
+
+    def _let_go(self, unit: UnitName) -> None:
+        del self._asking[unit]
+        if self._desk.seen(unit).is_gone:
+            self._desk.touch([unit])
+
+    def _is_gone(self, one: Waiting, *, is_past: bool) -> bool:
+        """Follow a start from its question on; the answer waits until there is a wish to take back.
+
+        ``is_past`` says that the unit may have begun: then it ends as any other does.
+        """
         desk, seen = self._desk, self._desk.seen(one.unit)
         # A claim needs no wish, but without its start there is none, and the gate would never open.
-        is_of_note = one.revision != 0 or (one.is_committed and is_contested(desk, one.unit))
-        if not isinstance(one.request, Place) or not is_of_note or seen.is_unclear:
+        if one.is_committed and one.revision == 0 and not is_contested(desk, one.unit):
+            one.has_job = False
             return False
+        if seen.is_unclear:
+            return False
+        one.is_off = one.is_off and seen.is_gone
+        if one.is_off:  # what happens while its wish is on the way is not what has ended it
+            return one.is_committed and desk.is_settled and not desk.is_in_doubt(one.unit)
         one.has_job = one.has_job or bool(seen.job)
         one.has_joined = one.has_joined or seen.active == "activating"
         is_done = one.has_joined and seen.is_gone and seen.has_worked
-        if is_done or self.has_other_cause(one.unit, one.asked_at) or self._keeper.is_open(one.unit):
+        if is_done or is_past or self.has_other_cause(one.unit, one.asked_at):
             one.has_job = False  # whatever has ended it was no word of anybody
         if not one.has_job or not seen.is_gone:
             one.is_read = False
         elif not one.is_read:  # late news may tell of the start before this one
             one.is_read = True
             desk.doubt(one.unit)
-        return one.is_read and not desk.is_in_doubt(one.unit)
+        one.is_off = one.is_read and not desk.is_in_doubt(one.unit)
+        return one.is_off and one.is_committed
 
     def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
-        """Whether a start that was there at ``since``, and ends now, does so by nobody's word."""
+        """Whether a start that was there at ``since``, and ends now, does so by nobody's word.
+
+        The want of a lease is no such cause: what waits at its gate goes on waiting.
+        """
         desk = self._desk
         is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit, since=since)
-        is_going = desk.is_stopping or desk.is_leaving or desk.yields(unit) or not desk.is_settled
+        is_going = desk.is_stopping or desk.is_leaving or not desk.is_settled
         return is_ours or is_going or unit not in desk.specs
 
     def take_back(self, one: Waiting) -> None:
         """Take back the wish of a start that was called off before it began, unless others have it too."""
         if self._is_own_wish(one.unit, one.revision):
-            self._proposals.put(self._denial(one.unit), lambda _: None)
+            self._deny(one.unit, lambda _: None)
 
     def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
         """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
         is_off = self._desk.seen(unit).is_gone and not self.has_other_cause(unit)
         if is_off and self._is_own_wish(unit, revision):
-            self._proposals.put(self._denial(unit), lambda _: done(unit))
+            self._deny(unit, done)
         else:
             done(unit)
 
@@ -87,8 +144,12 @@ class CallOffs:
         is_last = 0 < revision == row.revision and row.desired is Desired.STARTED
         return is_last and (self._desk.grant(unit) is not None or not row.grants)
 
-    def _denial(self, unit: UnitName) -> Wish:
-        revision = self._desk.row(unit).revision
-        return Wish(
-            unit=unit, desired=Desired.STOPPED, node=self._desk.me, revision=revision, is_called_off=True
-        )
+    def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
+        def settled(_: object) -> None:
+            self._denied.pop(unit, None)
+            self._desk.touch([unit])
+            done(unit)
+
+        self._denied[unit], me, revision = None, self._desk.me, self._desk.row(unit).revision
+        denial = Wish(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_called_off=True)
+        self._proposals.put(denial, settled)

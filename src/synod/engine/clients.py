@@ -190,7 +190,7 @@ class Clients:
                 self.lobby.show(one, "waiting for the cluster's log to accept the wish")
             if one.client in self.lobby.waiting and not one.is_early:
                 self._resumption.note(one)
-        self.call_offs.look()
+        self.call_offs.look(self.lobby.waiting)
 
     def _call_off(self, one: Waiting) -> None:
         if not self.lobby.has_lost_an_await(one):  # which is nobody's word
@@ -202,6 +202,8 @@ class Clients:
             case StopUnits():
                 if not self._desk.row(one.unit).grants and not self._readiness.is_up(one.unit):
                     self.lobby.end(one, ExitStatus.SUCCESS, "")
+                return
+            case Place() if self.call_offs.is_unsure(one):
                 return
             case Place() if self._keeper.is_open(one.unit):
                 self._keeper.passed(one.unit)

@@ -7,6 +7,7 @@ Law 3: what a unit did by itself, or an administrator by a job, is never fought:
        reason.
 """
 
+from collections.abc import Container
 from typing import Final
 
 from synod.base.ids import Epoch, UnitName
@@ -62,8 +63,8 @@ class Keeper:
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
-        self.undecided: dict[UnitName, None] = {}
-        """Starts that may have been called off: restarts, and what waited when the last agent ended."""
+        self.undecided: Final[list[Container[UnitName]]] = []
+        """Starts that may have been called off, from each part that can tell; it touches what it lets go."""
 
     def look(self, unit: UnitName) -> None:
         """Bring one unit of this node nearer to what is wanted."""
@@ -187,7 +188,7 @@ class Keeper:
 
     def _awaits_word(self, unit: UnitName) -> bool:
         """Whether somebody may have stopped a unit here, and the log does not know of it."""
-        return unit in self.only_here or unit in self.undecided
+        return unit in self.only_here or any(unit in units for units in self.undecided)
 
     def _start(self, unit: UnitName, grant: Grant, course: Course) -> None:
         course.is_unsure = self._desk.seen(hold_of(unit)).is_up or self._desk.seen(unit).has_failed

@@ -31,6 +31,7 @@ class Restarts:
 
         Of a start there may have been no news: it began NEVER.
         """
+        keeper.undecided.append(self._dropped)
 
     def look(self, unit: UnitName) -> None:
         """Follow the job of a unit."""
@@ -53,9 +54,8 @@ class Restarts:
             begun = NEVER
         if begun is None or is_late or unit in self._dropped or desk.grant(unit) is None:
             return
-        if not self._call_offs.has_other_cause(unit, begun):
+        if not self._has_other_cause(unit, begun):
             self._dropped[unit] = (begun, desk.row(unit).revision)
-            self._keeper.undecided[unit] = None
             desk.doubt(unit)
             desk.doubt(DRAIN)
 
@@ -66,13 +66,15 @@ class Restarts:
             if desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN):
                 continue
             (begun, revision), seen = self._dropped.pop(unit), desk.seen(unit)
-            self._keeper.undecided.pop(unit, None)
             desk.touch([unit])
             is_off = _is_stopped(seen, is_restart=begun != NEVER)
-            is_word = desk.seen(DRAIN).is_up and not self._call_offs.has_other_cause(unit, begun)
+            is_word = desk.seen(DRAIN).is_up and not self._has_other_cause(unit, begun)
             if is_off and is_word and seen.load != "masked":
                 ended[unit] = revision
         return ended
+
+    def _has_other_cause(self, unit: UnitName, begun: Usec) -> bool:
+        return self._desk.yields(unit) or self._call_offs.has_other_cause(unit, begun)
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:

@@ -26,14 +26,14 @@ class Resumption:
     ) -> None:
         self._desk = desk
         self._memos = memos
-        self._keeper = keeper
         self._call_offs = call_offs
         self._leftovers = leftovers
         waited = (name for name, memo in memos.kept.items() if memo != BLANK)
         self._found = [subject_of(name) for name in waited if name == gate_of(subject_of(name))]
         self._said: dict[UnitName, int] = {}
         """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
-        keeper.undecided.update(dict.fromkeys(self._found))
+        self._undecided = dict.fromkeys(self._found)
+        keeper.undecided.append(self._undecided)
 
     @property
     def is_pending(self) -> bool:
@@ -108,5 +108,5 @@ class Resumption:
         self._let_go(unit)
 
     def _let_go(self, unit: UnitName) -> None:
-        self._keeper.undecided.pop(unit, None)
+        self._undecided.pop(unit, None)
         self._desk.touch([unit])

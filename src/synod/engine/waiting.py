@@ -51,8 +51,8 @@ class Waiting:
     """Whether a start of its unit was past the gate already: with that one it ends, well or not."""
     is_read: bool = False
     """Whether PID 1 has been asked if that start is really gone."""
-    is_dropped: bool = False
-    """Whether PID 1 has said that this start will not be."""
+    is_off: bool = False
+    """Whether it is, and by somebody's word."""
 
     @property
     def unit(self) -> UnitName:
