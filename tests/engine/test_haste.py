@@ -8,18 +8,19 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, on, row, said, systemctl, u, where
 
 from synod.base.messages import MessageId
+from synod.engine.holds import COMMIT_USEC
 from synod.model.command import Desired
 from synod.sim.world import Call, World
 
 MOMENTS: Final = range(0, 16 * MSEC, MSEC // 2)
 """From a command until its unit has begun."""
 PAUSES: Final = (100 * MSEC, SEC, 3 * SEC, 15 * SEC)
-"""Without a quorum: before the node is missed, before and after its lease ends, after it counts as fenced."""
+"""Without a quorum: before the node is missed, before and after its lease ends, and when it is fenced."""
 
 
 def pair(everywhere: str = "", *up: str) -> World:
     """Return a cluster in which web on c requires db on b; ``everywhere`` names one with Instances=all."""
-    specs = on("db", "b"), on("web", "c", requires="db", after="db")
+    specs = on("db", "b"), on("web", "c", requires="db", after="db"), on("other", "c")
     world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
     for name in up:
         systemctl(world, "b" if name == "db" else "c", "start", name)
@@ -42,8 +43,9 @@ def cut_off(world: World) -> None:
 
 
 @pytest.mark.parametrize("everywhere", ["", "db"])
-@pytest.mark.parametrize("up", [(), ("db",)])
+@pytest.mark.parametrize("up", [(), ("db",), ("db", "other")])
 def test_a_start_is_stopped_at_any_moment(everywhere: str, up: tuple[str, ...]) -> None:
+    """With another unit up the fuse burns already, and the gate opens with the commit."""
     wrong = []
     for later_usec in MOMENTS:
         world = pair(everywhere, *up)
@@ -51,6 +53,15 @@ def test_a_start_is_stopped_at_any_moment(everywhere: str, up: tuple[str, ...]) 
         if where(world, "web") or said(world["c"], MessageId.UNIT_STARTED, "web"):
             wrong.append(later_usec)
     assert not wrong
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_what_has_begun_unseen_is_stopped_and_takes_its_parts_along(seed: int) -> None:
+    world = cluster(on("web", "c"), on("part", "b", part_of="web"), seed=seed)
+    systemctl(world, "b", "start", "part")
+    behave(world, "web", start_usec=SEC, stop_usec=MSEC // 10)
+    say(world, ("start", 50 * MSEC), ("stop", SEC))
+    assert where(world, "web") + where(world, "part") == ""
 
 
 @pytest.mark.parametrize("pause", PAUSES)
@@ -62,3 +73,39 @@ def test_a_start_is_stopped_without_a_quorum(up: tuple[str, ...], pause: int) ->
     world.network.heal_all()
     world.run(5 * SEC)
     assert (row(world, "web").desired, world["c"].services.runs(u("web"))) == (Desired.STOPPED, 0)
+
+
+@pytest.mark.parametrize("pause", PAUSES)
+@pytest.mark.parametrize("verb", ["start", "restart"])
+def test_a_stop_without_a_quorum_does_not_undo_a_later_start(verb: str, pause: int) -> None:
+    world = pair("", "web")
+    cut_off(world)
+    call = say(world, ("stop", pause), (verb, pause))
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert where(world, "web") == "c"
+    is_still_up = verb == "start" and pause < COMMIT_USEC  # the cluster's stop then takes the start's place
+    assert call.answer == ("canceled" if is_still_up else "done")
+
+
+@pytest.mark.parametrize("pause", PAUSES)
+def test_nor_does_a_start_that_is_being_taken_back(pause: int) -> None:
+    world = pair()
+    behave(world, "db", start_usec=SEC)
+    say(world, ("start", 200 * MSEC))
+    cut_off(world)
+    call = say(world, ("stop", pause), ("start", pause))
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert (call.status, where(world, "web")) == (0, "c")
+
+
+def test_a_start_that_joins_a_gate_just_before_the_log_has_the_wish_is_made() -> None:
+    """News of a start are put off: PID 1 has to be asked."""
+    world = pair()
+    cut_off(world)
+    say(world, ("start", 50 * MSEC), ("stop", 50 * MSEC))
+    world.network.heal_all()
+    world.run_until(lambda: row(world, "web").is_wanted, "the leader has the wish")
+    call = say(world, ("start", 2 * SEC))
+    assert (call.status, where(world, "web")) == (0, "c")

@@ -121,6 +121,32 @@ def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> No
 
 
 @ONE_RELEASE
+@pytest.mark.parametrize(("first", "second"), [("start", "stop"), ("stop", "start")])
+def test_of_two_commands_that_wait_for_the_log_the_later_counts(
+    cluster: Cluster, first: str, second: str
+) -> None:
+    cluster.ok("node3", "synodctl", "start", "--wait", "db.service" if first == "start" else "web.service")
+    agents = {node: str(cluster.agent(node)) for node in ("node1", "node3")}
+    both = f"systemctl --no-block {first} web; sleep 0.2; systemctl --no-block {second} web; sleep 0.2"
+    before = cluster.show("web.service")["revision"]
+    try:
+        for node, agent in agents.items():
+            cluster.ok(node, "kill", "-STOP", agent)
+        cluster.ok("node2", "sh", "-c", both)
+    finally:
+        for node, agent in agents.items():
+            cluster.ok(node, "kill", "-CONT", agent)
+    desired, place = ("stopped", []) if second == "stop" else ("started", ["node2"])
+
+    def is_over() -> bool:
+        row = cluster.show("web.service")
+        is_said = row["revision"] > before and row["desired"] == desired
+        return is_said and cluster.active("web.service") == place
+
+    cluster.wait(is_over, f"the {second} counts")
+
+
+@ONE_RELEASE
 def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
         start = cluster.begin("node2", "systemctl", "start", "web.service")

@@ -28,9 +28,7 @@ class CallOffs:
         self._passed: dict[UnitName, Waiting] = {}
         self._dropped: dict[UnitName, bool] = {}
         """Those of them whose job was dropped, and whether the gate was open then."""
-        self._denied: dict[UnitName, None] = {}
-        """Units whose wish is being taken back."""
-        keeper.undecided.extend((self._asking, self._dropped, self._denied))
+        keeper.undecided.append(self._asking)
 
     def passed(self, one: Waiting) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
@@ -56,8 +54,7 @@ class CallOffs:
             is_off = unit in self._dropped and self._look_at_dropped(one)
             if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
                 del self._passed[unit]
-                if self._dropped.pop(unit, None) is not None:
-                    self._desk.touch([unit])
+                self._dropped.pop(unit, None)
 
     def _look_at_dropped(self, one: Waiting) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (engine.restarts); say if so."""
@@ -67,7 +64,6 @@ class CallOffs:
             return True
         if not self._desk.is_in_doubt(unit):
             del self._dropped[unit]
-            self._desk.touch([unit])
         return False
 
     def is_called_off(self, one: Waiting) -> bool:
@@ -101,20 +97,25 @@ class CallOffs:
         if seen.is_unclear:
             return False
         one.is_off = one.is_off and seen.is_gone
-        if one.is_off:  # what happens while its wish is on the way is not what has ended it
-            return one.is_committed and desk.is_settled and not desk.is_in_doubt(one.unit)
+        if not one.is_off:  # else what has happened since is not what has ended it
+            self._follow(one, is_past=is_past)
+        is_due = one.is_committed and desk.is_settled
+        if not one.has_job or not seen.is_gone or (one.is_off and not is_due):
+            one.is_read = False
+        elif not one.is_read:  # late news may tell of the start before this one, or not yet of the next
+            one.is_read = True
+            desk.doubt(one.unit)
+        is_sure = one.is_read and not desk.is_in_doubt(one.unit)
+        one.is_off = one.is_off or is_sure
+        return is_sure and is_due
+
+    def _follow(self, one: Waiting, *, is_past: bool) -> None:
+        seen = self._desk.seen(one.unit)
         one.has_job = one.has_job or bool(seen.job)
         one.has_joined = one.has_joined or seen.active == "activating"
         is_done = one.has_joined and seen.is_gone and seen.has_worked
         if is_done or is_past or self.has_other_cause(one.unit, one.asked_at):
             one.has_job = False  # whatever has ended it was no word of anybody
-        if not one.has_job or not seen.is_gone:
-            one.is_read = False
-        elif not one.is_read:  # late news may tell of the start before this one
-            one.is_read = True
-            desk.doubt(one.unit)
-        one.is_off = one.is_read and not desk.is_in_doubt(one.unit)
-        return one.is_off and one.is_committed
 
     def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
         """Whether a start that was there at ``since``, and ends now, does so by nobody's word.
@@ -146,10 +147,9 @@ class CallOffs:
 
     def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
         def settled(_: object) -> None:
-            self._denied.pop(unit, None)
-            self._desk.touch([unit])
+            self._desk.touch([unit])  # refused, it lets the gate open again
             done(unit)
 
-        self._denied[unit], me, revision = None, self._desk.me, self._desk.row(unit).revision
+        me, revision = self._desk.me, self._desk.row(unit).revision
         denial = Wish(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_called_off=True)
         self._proposals.put(denial, settled)

@@ -2,20 +2,24 @@
 """The gates of this node: the files by which PID 1 lets a unit start (safety rule 2.1).
 
 Whether a unit may start is for the keeper to say. Here is what holds for all of them: no gate opens under a
-grant before the lease is fresh, its fuse burns, and the log has this node's annotation.
+grant before the lease is fresh, its fuse burns, and the log has this node's annotation. Nor while
+this node's stop is on its way into the log: a later start has to ask, or that stop would undo it.
 """
 
 from synod.base.ids import Epoch, UnitName
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import WriteGrant
+from synod.engine.proposals import Proposals
+from synod.model.command import Desired
 from synod.model.rows import Grant
 
 
 class Gates:
     """Opens and closes; which ones are open is in ``Desk.gates``."""
 
-    def __init__(self, desk: Desk, found_open: dict[UnitName, Epoch]) -> None:
+    def __init__(self, desk: Desk, proposals: Proposals, found_open: dict[UnitName, Epoch]) -> None:
         self._desk = desk
+        self._proposals = proposals
         self._open = desk.gates
         self._open.update(found_open)
         self._sources: dict[UnitName, str] = {}
@@ -25,6 +29,7 @@ class Gates:
         """Open a gate if that is safe, else close it; one that is as it should be is not touched."""
         if is_open and grant.epoch != EPOCH_NONE:
             is_open = self._desk.may_open and (unit in self._open or self._desk.is_told(unit))
+            is_open = is_open and self._proposals.wished(unit) is not Desired.STOPPED
         if not is_open:
             self.close(unit)
             return

@@ -59,7 +59,7 @@ class Keeper:
         self._memos = memos
         self._courses = inherited(desk.me, tried, memos.kept)
         barriers.paused.update({unit: memo.cause for unit, memo in memos.kept.items() if memo.cause})
-        self._gates = Gates(desk, tried)
+        self._gates = Gates(desk, proposals, tried)
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.ledger.entries import ReqId
-from synod.model.command import Command
+from synod.model.command import Command, Desired, Wish
 from synod.model.payload import encode_command
 from synod.model.state import Change
 
@@ -44,6 +44,8 @@ class Proposals:
         self._propose = propose
         self._sequence = 0
         self._waiting: dict[int, _Waiting] = {}
+        self._wishes: dict[UnitName, tuple[int, Desired]] = {}
+        """The last wish on each unit, with its number."""
         self.now = Usec(0)
 
     @property
@@ -58,9 +60,16 @@ class Proposals:
         """Whether nothing of this node is on its way into the log."""
         return not self._waiting
 
+    def wished(self, unit: UnitName) -> Desired | None:
+        """Return this node's last wish on a unit while it is on its way: the log's word may not last."""
+        number, desired = self._wishes.get(unit, (0, None))
+        return desired if number in self._waiting else None
+
     def put(self, command: Command, settled: Settled, *, patience: Usec = PATIENCE_USEC) -> int:
         """Propose a command; return its number."""
         self._sequence += 1
+        if isinstance(command, Wish):
+            self._wishes[command.unit] = (self._sequence, command.desired)
         payload = encode_command(command)
         self._waiting[self._sequence] = _Waiting(
             payload, settled, Usec(self.now + patience), Usec(self.now + RETRY_USEC)

@@ -14,17 +14,20 @@ from synod.base.usec import Usec
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
+from synod.engine.proposals import Proposals
 from synod.engine.waiting import NEVER
+from synod.model.command import Desired
 from synod.model.unit import DRAIN, RESTART_JOBS, LocalUnit, hold_of
 
 
 class Restarts:
     """The units whose restart is under way."""
 
-    def __init__(self, desk: Desk, keeper: Keeper, call_offs: CallOffs) -> None:
+    def __init__(self, desk: Desk, keeper: Keeper, call_offs: CallOffs, proposals: Proposals) -> None:
         self._desk = desk
         self._keeper = keeper
         self._call_offs = call_offs
+        self._proposals = proposals
         self._begun: dict[UnitName, Usec] = {}
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
         """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
@@ -45,7 +48,7 @@ class Restarts:
         """Whether the gate that asks now is that of a restart, of a unit that is still to run here."""
         desk = self._desk
         may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
-        return unit in self._begun and may_stay
+        return unit in self._begun and may_stay and self._proposals.wished(unit) is not Desired.STOPPED
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""

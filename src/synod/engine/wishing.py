@@ -111,7 +111,7 @@ class Wishing:
                 if row.spec is None or row.spec.is_exclusive
                 else not self._readiness.is_up(name)
             )
-            if is_idle or holder(rows, name) is not None:
+            if is_idle or holder(rows, name) is not None or self._proposals.wished(name) is Desired.STOPPED:
                 return True
         return False
 
