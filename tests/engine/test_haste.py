@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, said, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, gate_text, on, row, said, systemctl, u, where
 
 from synod.base.messages import MessageId
 from synod.engine.holds import COMMIT_USEC
@@ -53,6 +53,25 @@ def test_a_start_is_stopped_at_any_moment(everywhere: str, up: tuple[str, ...]) 
         if where(world, "web") or said(world["c"], MessageId.UNIT_STARTED, "web"):
             wrong.append(later_usec)
     assert not wrong
+
+
+@pytest.mark.parametrize("up", [(), ("db",)])
+@pytest.mark.parametrize("stop_usec", [MSEC // 2, 3 * MSEC, 50 * MSEC])
+def test_a_start_right_after_that_stop_is_made(up: tuple[str, ...], stop_usec: int) -> None:
+    """The stop comes before the gate has asked, before the log has its wish, and after that."""
+    wrong = []
+    for later_usec in range(MSEC // 2, 8 * MSEC, MSEC):
+        world = pair("", *up)
+        call = say(world, ("start", stop_usec), ("stop", later_usec), ("start", SEC))
+        if where(world, "web") != "c" or (call.status != 0 and stop_usec < 10 * MSEC):
+            wrong.append(later_usec)
+    assert not wrong
+
+
+def test_a_gate_without_a_start_does_not_stay_for_long() -> None:
+    world = pair()
+    say(world, ("start", 50 * MSEC), ("stop", 500 * MSEC))
+    assert gate_text(world["c"], "web") == ["its start was called off"]
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -31,6 +31,7 @@ from synod.engine.barriers import NOBODY
 from synod.engine.desk import Desk
 from synod.engine.leftovers import Leftovers
 from synod.engine.requests import Drain, Place, StopUnits
+from synod.engine.spares import STAY_USEC
 from synod.model.command import Desired
 from synod.model.unit import LocalUnit, mirror_of
 from synod.sim.definitions import GRANT
@@ -80,9 +81,10 @@ def test_a_gate_that_asks_after_its_start_has_failed_says_why() -> None:
     assert agent is not None
     agent.ask(Place(unit=u("web"), job=""), lambda status, text: answers.append((status, text)))
     world.run(10 * MSEC)
-    assert [status for status, _ in answers] == [0]
     reason = "no node of the cluster has an annotated unit 'ghost.service'"
     assert reason in said(world["c"], MessageId.UNIT_REFUSED, "web")[0]
+    world.run(STAY_USEC)
+    assert [status for status, _ in answers] == [0]
     assert row(world, "web").desired is None
 
 

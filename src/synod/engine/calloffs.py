@@ -153,3 +153,4 @@ class CallOffs:
         me, revision = self._desk.me, self._desk.row(unit).revision
         denial = Wish(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_called_off=True)
         self._proposals.put(denial, settled)
+        self._desk.touch([unit])  # a gate that is open is closed

@@ -28,6 +28,7 @@ from synod.engine.requests import Place, StartUnits, StopUnits, Want
 from synod.engine.restarts import Restarts
 from synod.engine.resumption import Resumption
 from synod.engine.rivals import is_contested, is_tied
+from synod.engine.spares import NO_START, Spares
 from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
 from synod.engine.wishing import Wishing
@@ -36,8 +37,6 @@ from synod.model.rows import barred
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit import AUTO_RESTART, bound_of, mirror_of
 
-NO_START: Final = ("", "stop")
-"""Types of a unit's job by which nobody waits for its gate."""
 ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
 JUDGE_USEC: Final = Usec(50 * USEC_PER_MSEC)
@@ -73,6 +72,7 @@ class Clients:
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self.lobby: Final = Lobby(desk, mirrors, self._resumption)
         self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
+        self._spares = Spares(desk)
         self._judge_at = NEVER
         self._is_put_off = False
         self.touched: dict[UnitName, None] = {}
@@ -81,13 +81,15 @@ class Clients:
     @property
     def deadline(self) -> Usec | None:
         """When the first of them has waited long enough."""
+        spare = self._spares.deadline
         if not self.lobby.waiting:
-            return None
+            return spare
         waiting = self.lobby.waiting.values()
         marks = [one.news_until for one in waiting if one.news_until > self._desk.now]
         marks += [one.tell_at for one in waiting if one.shown != one.told and one.tell_at > self._desk.now]
         marks += [one.wish_at for one in waiting if one.wish_at != NEVER]
         marks += [self._judge_at] if self._is_put_off else []
+        marks += [spare] if spare is not None else []
         return min((*marks, *(one.deadline for one in waiting)))
 
     def ask(self, client: int, request: Place | Want | StartUnits | StopUnits) -> None:
@@ -107,6 +109,11 @@ class Clients:
         one.is_early = isinstance(request, Place | Want) and self._resumption.is_pending
         if not one.is_early:
             self._begin(one)
+
+    def gone(self, client: int) -> bool:
+        """Forget a client that hung up; return whether it was waiting for a verdict."""
+        self._spares.gone(client)
+        return self.lobby.gone(client)
 
     def _begin(self, one: Waiting) -> None:
         request, one.is_early = one.request, False
@@ -131,10 +138,13 @@ class Clients:
     def _dismiss(self, client: int, request: Place) -> None:
         """Answer a gate that was left behind; perhaps nobody has said why its start has failed."""
         verdict, text = self._judge.verdict(request.unit), "its start was put off or cancelled"
-        if request.job in NO_START and verdict.prospect is Prospect.HOPELESS:
+        if request.job not in NO_START:
+            self.lobby.reply(client, ExitStatus.SUCCESS, text)
+            return
+        if verdict.prospect is Prospect.HOPELESS:
             text = verdict.text
             self._desk.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
-        self.lobby.reply(client, ExitStatus.SUCCESS, text)
+        self._spares.keep(client, request.unit, text)
 
     def _is_of_own_start(self, request: Place | Want | StartUnits | StopUnits) -> bool:
         """Whether a start of the keeper's own brought the question about, which is nobody's wish.
@@ -167,6 +177,8 @@ class Clients:
     def look(self) -> None:
         """Answer whoever can be answered; tell the others what they wait for."""
         touched, self.touched = self.touched, {}
+        for client, request in self._spares.look().items():
+            self.ask(client, request)
         self._boot.look()
         self._resumption.look()
         is_due = self._judge_at <= self._desk.now
@@ -195,7 +207,8 @@ class Clients:
     def _call_off(self, one: Waiting) -> None:
         if not self.lobby.has_lost_an_await(one):  # which is nobody's word
             self.call_offs.take_back(one)
-        self.lobby.end(one, ExitStatus.SUCCESS, "its start was called off")
+        self.lobby.gone(one.client)
+        self._spares.keep(one.client, one.unit, "its start was called off")
 
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
         match one.request:

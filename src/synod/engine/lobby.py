@@ -87,7 +87,7 @@ class Lobby:
         return any(end is not None and end + NEWS_USEC > one.asked_at for end in ends)
 
     def gone(self, client: int) -> bool:
-        """Forget a client that hung up; its wish stays. Return whether it was waiting."""
+        """Forget a client without an answer; its wish stays. Return whether it was waiting."""
         one = self.waiting.get(client)
         if one is not None:
             self._forget(one)

@@ -254,7 +254,7 @@ class Node:
             case events.Asked(client=client, request=request):
                 parts.front.ask(client, request)
             case events.ClientGone(client=client):
-                if not parts.clients.lobby.gone(client):
+                if not parts.clients.gone(client):
                     parts.holds.gone(client)
             case _:
                 assert_never(event)
