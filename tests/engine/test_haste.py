@@ -9,7 +9,9 @@ from scenario import MSEC, SEC, behave, cluster, gate_text, on, row, said, syste
 
 from synod.base.messages import MessageId
 from synod.engine.holds import COMMIT_USEC
+from synod.engine.spares import STAY_USEC
 from synod.model.command import Desired
+from synod.model.unit import gate_of
 from synod.sim.world import Call, World
 
 MOMENTS: Final = range(0, 16 * MSEC, MSEC // 2)
@@ -128,3 +130,28 @@ def test_a_start_that_joins_a_gate_just_before_the_log_has_the_wish_is_made() ->
     world.run_until(lambda: row(world, "web").is_wanted, "the leader has the wish")
     call = say(world, ("start", 2 * SEC))
     assert (call.status, where(world, "web")) == (0, "c")
+
+
+def test_a_start_that_joins_a_gate_at_the_end_of_its_stay_is_made() -> None:
+    """Its news would come after the answer."""
+    world = pair()
+    call = say(world, ("start", 50 * MSEC), ("stop", STAY_USEC - 40 * MSEC), ("start", SEC))
+    assert (call.status, where(world, "web")) == (0, "c")
+
+
+def test_a_gate_that_stays_does_not_hold_up_a_start_from_another_node() -> None:
+    world = pair()
+    say(world, ("start", 50 * MSEC), ("stop", 100 * MSEC))
+    world.systemctl("a", "start", u("web"))
+    world.run(60 * MSEC)
+    assert where(world, "web") == "c"
+
+
+def test_a_gate_that_has_hung_up_is_forgotten() -> None:
+    world = pair()
+    say(world, ("start", 50 * MSEC), ("stop", 100 * MSEC))
+    world.wait(world.systemctl("c", "stop", gate_of(u("web"))))
+    lines: list[str] = []
+    world.say = lines.append
+    say(world, ("start", SEC))
+    assert sum("c -> Reply(" in line for line in lines) == 1, "to the new gate alone: db is up"
