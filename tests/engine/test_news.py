@@ -192,7 +192,7 @@ def test_late_news_of_an_earlier_start_does_not_call_off_the_next_one() -> None:
 
 def refused_provider(seed: int = 0) -> World:
     """Return a cluster in which the await for db has just failed, before the gate of web was heard."""
-    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"), seed=seed)
+    world = cluster(on("db", "a"), on("web", "b", binds_to="db", after="db"), seed=seed)
     world.run(3 * SEC)
     synodctl(world, "c", Drain(node=NodeName("a"), is_drained=True))
     world["b"].news_usec = 600 * MSEC
@@ -258,7 +258,7 @@ def test_what_a_node_sees_reaches_the_log_in_order(away: int, restart: int | Non
 
 @pytest.mark.parametrize("seed", range(10))
 def test_what_is_found_up_and_has_been_stopped_is_not_told_to_be_up(seed: int) -> None:
-    world = cluster(on("db", "a"), on("web", "c", requires="db", after="db"), seed=seed)
+    world = cluster(on("db", "a"), on("web", "c", binds_to="db", after="db"), seed=seed)
     world.run(3 * SEC)
     world["a"].news_usec = 400 * MSEC
     lines: list[str] = []
@@ -297,7 +297,7 @@ def test_the_next_await_after_a_move_is_a_wish_again(start_usec: int) -> None:
 
 def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> None:
     desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    desk.specs = {WEB.unit: WEB}
+    desk.specs = {WEB.unit: spec("web", wants="db")}
     leftovers = Leftovers(desk, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
     leftovers.start_ended(WEB.unit)
     leftovers.look(DB.unit)

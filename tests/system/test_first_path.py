@@ -20,13 +20,21 @@ def test_start_on_a_third_node_starts_the_provider_first(cluster: Cluster) -> No
 
 
 def test_start_where_it_belongs(cluster: Cluster) -> None:
-    """The gate asks before the awaits of the same start: what it wishes for includes their providers."""
+    """Its gate waits for the provider, and nothing else does."""
     cluster.ok("node2", "systemctl", "start", "web.service")
     assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
-    asked = [
-        int(cluster.ok("node2", "systemctl", "show", "-P", "ExecMainStartTimestampMonotonic", unit))
-        for unit in ("synod-gate@web.service.service", "synod-await@db.service.service")
-    ]
+    assert "synod-mirror@" not in cluster.ok("node2", "systemctl", "list-dependencies", "web.service")
+
+
+def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
+    """What it wishes for includes their providers."""
+    fond = f"{SERVICE}[X-Synod]\nNodes=node2\nWants=db.service\nAfter=db.service\n"
+    with cluster.units({"fond.service": fond}):
+        cluster.ok("node2", "systemctl", "start", "fond.service")
+        asked = [
+            int(cluster.ok("node2", "systemctl", "show", "-P", "ExecMainStartTimestampMonotonic", unit))
+            for unit in ("synod-gate@fond.service.service", "synod-await@db.service.service")
+        ]
     assert 0 < asked[0] < asked[1]
 
 

@@ -68,7 +68,7 @@ class Clients:
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self.leftovers: Final = Leftovers(desk, mirrors)
-        self.restarts: Final = Restarts(desk, keeper, self.call_offs, proposals)
+        self.restarts: Final = Restarts(desk, judge, keeper, self.call_offs, proposals)
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self.lobby: Final = Lobby(desk, mirrors, self._resumption)
         self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)

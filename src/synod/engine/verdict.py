@@ -98,6 +98,14 @@ class Judge:
         is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
         return not is_going and self._readiness.serves(name, spec, is_sure=is_sure)
 
+    def is_wanting(self, unit: UnitName) -> bool:
+        """Whether something that a unit requires is down, or on its way there."""
+        spec = self._desk.spec(unit)
+        return any(
+            not self._serves(name, spec, is_sure=False) or self._desk.row(name).desired is Desired.STOPPED
+            for name in (spec.requires if spec is not None else ())
+        )
+
     def concerned(self, unit: UnitName) -> dict[UnitName, None]:
         """Name the units for whose start news of this one may make a difference."""
         edges, found = self._desk.state.edges, dict[UnitName, None]()
