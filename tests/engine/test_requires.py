@@ -44,28 +44,71 @@ def test_a_start_past_its_gate_fails_when_the_provider_stops(instances: int | No
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "", "")
 
 
-def test_a_restart_starts_a_provider_that_has_failed() -> None:
-    world = cluster(on("db", "b", failure_limit=0), on("web", "c", requires="db", after="db"))
+def bereft(instances: int | None = 1, caches: int | None = 1) -> World:
+    """Return a cluster in which web runs on after db has failed; it wants cache, and is slow to stop."""
+    web = on("web", "c", requires="db", wants="cache", after="db", instances=instances)
+    world = cluster(on("db", "b", failure_limit=0), on("cache", "a", instances=caches), web)
     systemctl(world, "c", "start", "web")
     world["b"].services.crash(u("db"))
     world.run(2 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("", "c")
+    behave(world, "web", stop_usec=4 * SEC)
+    return world
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_restart_starts_a_provider_that_has_failed(instances: int | None) -> None:
+    world = bereft(instances)
     assert systemctl(world, "c", "restart", "web").status == 0
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
 
 
-def test_such_a_restart_does_not_undo_a_stop_that_comes_after_it() -> None:
-    web = on("web", "c", requires="db", wants="cache", after="db")
-    world = cluster(on("db", "b", failure_limit=0), on("cache", "a"), web)
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_start_of_what_runs_fails_with_its_provider(instances: int | None) -> None:
+    """At once: it waited for its timeout, since the unit itself was up."""
+    world = bereft(instances)
+    behave(world, "db", failures=1)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(2 * SEC)
+    assert (start.status, where(world, "web")) == (1, "c")
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_new_agent_does_not_judge_a_start_by_half_of_the_log(seed: int) -> None:
+    world = cluster(on("db", "b", failure_limit=0), on("web", "c", requires="db", after="db"), seed=seed)
+    world.run(SEC)
     systemctl(world, "c", "start", "web")
+    world.run(2 * SEC)
     world["b"].services.crash(u("db"))
     world.run(2 * SEC)
-    behave(world, "web", stop_usec=2 * SEC)
+    world["c"].kill_agent()
+    assert systemctl(world, "c", "start", "web").status == 0
+    assert where(world, "db") == "b"
+
+
+def test_a_restart_that_wishes_does_not_undo_a_stop_that_comes_after_it() -> None:
+    world = bereft()
     world.systemctl("c", "restart", u("web"))
     world.run(500 * MSEC)
     systemctl(world, "a", "stop", "cache")
-    world.run(5 * SEC)
+    world.run(7 * SEC)
     assert (row(world, "cache").desired, where(world, "cache")) == (Desired.STOPPED, "")
+
+
+@pytest.mark.parametrize("is_agent_new", [True, False])
+def test_the_next_restart_wishes_for_nothing(is_agent_new: bool) -> None:
+    """The stop of one instance is in no entry of the log; to a new agent all providers are down at first."""
+    world = bereft(caches=None)
+    systemctl(world, "c", "restart", "web")
+    world.run(SEC)
+    world.systemctl("c", "restart", u("web"))
+    world.run(100 * MSEC)
+    if is_agent_new:
+        world["c"].kill_agent()
+    world.run(SEC)
+    systemctl(world, "a", "stop", "cache")
+    world.run(7 * SEC)
+    assert (where(world, "cache"), where(world, "web")) == ("", "c")
 
 
 def test_the_await_of_another_unit_does_not_end_a_start() -> None:

@@ -233,7 +233,9 @@ class Clients:
                 return
             case _ if is_due or self._readiness.is_up(one.unit):
                 one.is_judged = True
-                self._pronounce(one, self._judge.verdict(one.unit, overruled=one.overrules))
+                is_again = isinstance(one.request, Place) and self._readiness.exported(one.unit)
+                verdict = self._judge.hindrance(one.unit) if is_again else None
+                self._pronounce(one, verdict or self._judge.verdict(one.unit, overruled=one.overrules))
             case Want():
                 one.is_resting = True
 

@@ -35,7 +35,7 @@ class Restarts:
         self._proposals = proposals
         self._begun: dict[UnitName, Usec] = {}
         self._pulling: dict[UnitName, int] = {}
-        """Those that were typed while a provider without an await was down, with the last entry then."""
+        """Those that were typed while something that they require was down, with the last entry then."""
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
         """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
 
@@ -48,7 +48,7 @@ class Restarts:
         desk, seen = self._desk, self._desk.seen(unit)
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
             self._begun[unit] = desk.now
-            if desk.is_settled and desk.is_exclusive(unit) and self._judge.is_wanting(unit):
+            if desk.is_settled and self._judge.is_wanting(unit):
                 self._pulling[unit] = desk.state.applied
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
