@@ -47,8 +47,9 @@ def holder(world: World, name: str) -> str:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_a_provider_that_has_just_come_up_is_not_up_again_while_it_stops(seed: int) -> None:
-    world = cluster(on("db", "a", failure_limit=0), on("web", "b", requires="db", after="db"), seed=seed)
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_a_provider_that_has_just_come_up_is_not_up_again_while_it_stops(seed: int, key: str) -> None:
+    world = cluster(on("db", "a", failure_limit=0), on("web", "b", **{key: "db"}, after="db"), seed=seed)
     world.run(3 * SEC)
     behave(world, "db", stop_usec=3 * SEC)
     world.systemctl("c", "start", u("web"))
@@ -157,7 +158,7 @@ def test_a_start_that_passed_the_gate_just_before_it_was_closed_is_not_overlooke
 def test_a_gate_that_waits_says_why_the_await_beside_it_was_refused() -> None:
     """A unit that is new to the log is waited for, and its unknown provider is not."""
     world = cluster()
-    world["c"].reload({u("new"): on("new", "b", requires="ghost", after="ghost")})
+    world["c"].reload({u("new"): on("new", "b", binds_to="ghost", after="ghost")})
     world.run_until(lambda: u("new") in world["c"].agent.node.state.rows, "it is reported", 5 * SEC)  # type: ignore[union-attr]
     assert systemctl(world, "c", "start", "new").status != 0
     reason = "no node of the cluster has an annotated unit 'ghost.service'"

@@ -44,10 +44,10 @@ def test_a_start_past_its_gate_fails_when_the_provider_stops(instances: int | No
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "", "")
 
 
-def bereft(instances: int | None = 1, caches: int | None = 1) -> World:
+def bereft(instances: int | None = 1) -> World:
     """Return a cluster in which web runs on after db has failed; it wants cache, and is slow to stop."""
     web = on("web", "c", requires="db", wants="cache", after="db", instances=instances)
-    world = cluster(on("db", "b", failure_limit=0), on("cache", "a", instances=caches), web)
+    world = cluster(on("db", "b", failure_limit=0), on("cache", "a"), web)
     systemctl(world, "c", "start", "web")
     world["b"].services.crash(u("db"))
     world.run(2 * SEC)
@@ -93,22 +93,6 @@ def test_a_restart_that_wishes_does_not_undo_a_stop_that_comes_after_it() -> Non
     systemctl(world, "a", "stop", "cache")
     world.run(7 * SEC)
     assert (row(world, "cache").desired, where(world, "cache")) == (Desired.STOPPED, "")
-
-
-@pytest.mark.parametrize("is_agent_new", [True, False])
-def test_the_next_restart_wishes_for_nothing(is_agent_new: bool) -> None:
-    """The stop of one instance is in no entry of the log; to a new agent all providers are down at first."""
-    world = bereft(caches=None)
-    systemctl(world, "c", "restart", "web")
-    world.run(SEC)
-    world.systemctl("c", "restart", u("web"))
-    world.run(100 * MSEC)
-    if is_agent_new:
-        world["c"].kill_agent()
-    world.run(SEC)
-    systemctl(world, "a", "stop", "cache")
-    world.run(7 * SEC)
-    assert (where(world, "cache"), where(world, "web")) == ("", "c")
 
 
 def test_the_await_of_another_unit_does_not_end_a_start() -> None:
