@@ -138,8 +138,13 @@ class Rig(ABC):
             raise TimedOutError(f"{self.system}: the proposer on {node} does not answer")
         line = proposer.stdout.readline()
         if not line:
-            raise SynodError(f"{self.system}: the proposer on {node} has ended, see above")
+            raise SynodError(f"{self.system}: the proposer on {node} has ended{self.last_words(node)}")
         return json.loads(line)
+
+    def last_words(self, node: str) -> str:
+        """Return how a message ends that tells of a proposer's end."""
+        del node
+        return ", see above"
 
 
 def agreed(names: Sequence[str]) -> str:

@@ -26,6 +26,7 @@ from synod.sim.history import Operation
 
 _LABS: Final = "fl"
 _NOTICED_SEC: Final = 10.0
+_LAST_LINES: Final = 40
 
 
 class Stage(Rig):
@@ -61,6 +62,10 @@ class Stage(Rig):
     def said(self, node: str) -> Path:
         """Return the file with what that program wrote to its journal."""
         return self.site.disk(node) / "said"
+
+    def last_words(self, node: str) -> str:
+        """Quote the end of that file: it goes with the stage."""
+        return "\n".join([":", *self.said(node).read_text(errors="replace").splitlines()[-_LAST_LINES:]])
 
     # Runs
 
