@@ -14,6 +14,7 @@ from typing import Final
 
 from faults_log.clients import Clients, Copy
 from faults_log.histories import Pen
+from synod.base.errors import NotQuorateError
 from synod.base.ids import NodeName
 from synod.log.driver import Driver
 from synod.log.embedded import Peer, RaftPerformer, open_log
@@ -26,6 +27,8 @@ from synod.store.wal import FILE
 
 PORT: Final = 8470
 CLUSTER: Final = "faults"
+_CATCH_UP_SEC: Final = 20.0
+_AGAIN_SEC: Final = 0.2
 
 Addresses = dict[NodeName, str]
 Make = Callable[[Path, TlsIdentity, Addresses], Driver]
@@ -55,6 +58,19 @@ async def leads(log: Driver, place: Path, address: str) -> str:
     return log.status.leader or ""
 
 
+async def _catch_up(log: Driver) -> None:
+    """Pass a barrier; one is refused as soon as a slow disk lets a leader or an etcd miss a beat."""
+    async with asyncio.timeout(_CATCH_UP_SEC):
+        while True:
+            try:
+                await log.barrier()
+            except NotQuorateError as error:
+                print(f"barrier: {error}", file=sys.stderr, flush=True)
+                await asyncio.sleep(_AGAIN_SEC)
+            else:
+                return
+
+
 async def serve(make: Make, place: Path, addresses: Addresses, asked: Asked) -> None:
     """Take part, and carry out orders until there are no more."""
     identity = load_identity(place / "tls")
@@ -71,7 +87,7 @@ async def serve(make: Make, place: Path, addresses: Addresses, asked: Asked) -> 
             case ["rest"] if clients is not None:
                 await clients.rest()
             case ["sum", run]:
-                await log.barrier()
+                await _catch_up(log)
                 answer = copy.sum(run)
             case _:
                 answer = await asked(log, place, addresses[identity.node])
