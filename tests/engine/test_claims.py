@@ -10,7 +10,7 @@ from synod.base.ids import NodeName
 from synod.engine.effects import Effect
 from synod.engine.events import Event, Looked, UnitSeen
 from synod.engine.proposals import PATIENCE_USEC
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.requests import ConfirmOff, StartUnits, StopUnits
 from synod.model.unit import gate_of
 from synod.sim.machine import Machine
 from synod.sim.world import World
@@ -215,3 +215,40 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(verb: str, has_quo
     world.run(SEC)
     gate = world["c"].services.show(gate_of(u("db")))
     assert (gate.active, where(world, "db")) == ("inactive", "")
+
+
+def runs_without_its_annotation(before: str) -> World:
+    """Return rivals of which db runs on c, where its annotation is taken away; the others change theirs."""
+    world = cluster(on("db", "c", instances=1 if before == "granted" else None), on("web", "a", conflicts="db"))
+    systemctl(world, "c", "start", "db")
+    world.run(SEC)
+    world["c"].reload({u("web"): world.specs[u("web")]})
+    world.run(SEC)
+    for machine in (world["a"], world["b"]) if before != "as it is" else ():
+        machine.reload({**machine.specs, u("db"): on("db", "c", instances=None, priority=1)})
+    world.run(3 * SEC)
+    assert where(world, "db") == "c"
+    return world
+
+
+BEFORE = pytest.mark.parametrize("before", ["as it is", "changed", "granted"])
+
+
+@BEFORE
+def test_the_end_of_a_lease_proves_nothing_of_an_instance_that_has_lost_its_annotation(before: str) -> None:
+    """Seed 42932: no fuse burns for it."""
+    world = runs_without_its_annotation(before)
+    cut_off(world, "c")
+    world.systemctl("a", "start", u("web"))
+    world.run(20 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("c", "")
+    world["c"].power_cut()
+    assert synodctl(world, "a", ConfirmOff(node=NodeName("c"))).status == 0
+    becomes(world, lambda: where(world, "web") == "a", "the rival starts")
+
+
+@BEFORE
+def test_its_end_is_told_all_the_same(before: str) -> None:
+    world = runs_without_its_annotation(before)
+    systemctl(world, "c", "stop", "db")
+    assert systemctl(world, "a", "start", "web").status == 0

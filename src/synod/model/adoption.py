@@ -79,7 +79,8 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecBook, edges: Edges, in
 
     What ran under Instances=all has no grants: where the number is limited now, its copies are found, and
     those that nobody can hear of count as such. In the other direction grants have no meaning any more; that
-    they allowed a copy is remembered.
+    they allowed a copy is remembered. Where the annotation is gone a copy counts as found: nothing else
+    would make its node tell of its end.
     """
     old, spec = row.spec, specs.get(text)
     edges.replace(old, spec)
@@ -88,7 +89,8 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecBook, edges: Edges, in
         for node in [grant.node for grant in row.grants.values()]:
             if nodes[node].state in _SILENT and row.observed.get(node, "inactive") in DOWN_STATES:
                 row.observed[node] = UNHEARD  # it was given a start, and may not have told of it
-        row.grants, row.found = {}, {}
+        copies = {grant.node: index for grant in row.grants.values()} | row.found
+        row.grants, row.found = {}, {node: since for node, since in copies.items() if node not in row.reports}
     elif old is not None and not old.is_exclusive:
         # Also where the annotation is gone: the copy that was granted before that ran on.
         known = dict.fromkeys((*row.reports, *row.observed))

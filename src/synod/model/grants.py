@@ -45,7 +45,7 @@ def void(
 ) -> list[UnitName]:
     """Take what a node had, unless it was lost at an index and may run on what needed no lease.
 
-    That is what is free there, and what it has told of since.
+    That is what is free there or has lost its annotation while it was, and what it has told of since.
     """
     units = []
     for unit, row in rows.items():
@@ -54,7 +54,8 @@ def void(
             row.lose(grant, Ending.FAILED, "the node went down")
             units.append(unit)
         row.setbacks.pop(node, None)  # another incarnation is another try
-        if lost_at is not None and (adoption.is_free(row, node, specs) or row.found.get(node, 0) > lost_at):
+        is_free = adoption.is_free(row, node, specs) or (node in row.found and node not in row.reports)
+        if lost_at is not None and (is_free or row.found.get(node, 0) > lost_at):
             row.observed[node] = adoption.UNHEARD
             continue
         was_in_the_way = row.observed.pop(node, "inactive") not in DOWN_STATES  # of a rival, for one
