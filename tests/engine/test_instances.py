@@ -2,7 +2,21 @@
 """What follows from the ends of instances that need no grant (Instances=all), beyond the matrix."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, node_of, on, row, spec, synodctl, systemctl, u, where
+from scenario import (
+    MSEC,
+    SEC,
+    Order,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 from synod.base.ids import NodeName
 from synod.engine.events import UnitSeen
@@ -201,3 +215,21 @@ def test_an_upheld_instance_that_went_down_with_its_group_waits_for_that() -> No
     systemctl(world, "a", "start", "group")
     world.run(SEC)
     assert where(world, "db") == "b"
+
+
+@pytest.mark.parametrize("key", ["binds_to", "requires"])
+def test_an_instance_that_becomes_the_last_while_its_stop_waits_goes_after_its_dependant(key: str) -> None:
+    """Seed 23365: its own node had answered at once, for the other instance was to carry the dependant."""
+    web = on("web", "b", after="db", **{key: "db"})
+    world = cluster(on("db", "a", "b", instances=None), web)
+    systemctl(world, "b", "start", "web")
+    world.run(SEC)
+    assert where(world, "db") == "ab"
+    behave(world, "web", stop_usec=200 * MSEC)
+    order = Order(world)
+    world["c"].freeze_agent(400 * MSEC)
+    stop = world.systemctl("b", "stop", u("db"))
+    world.run(100 * MSEC)
+    world["a"].services.crash(u("db"))
+    assert world.wait(stop).status == 0
+    assert order.index("web inactive b") < order.index("db deactivating b")

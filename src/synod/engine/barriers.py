@@ -18,7 +18,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import Extend, Reply
-from synod.engine.fall import earlier, falling
+from synod.engine.fall import earlier, falling, is_carried
 from synod.engine.felling import Felling
 from synod.engine.followers import followers, hosts, is_on_its_way_down
 from synod.engine.messages import Barrier, BarrierDone
@@ -231,7 +231,13 @@ class Barriers:
         # Whether other instances carry the dependants is decided where those run: there the barriers of two
         # instances that stop at once come one after the other.
         own.missing = [] if own.is_answered else self._missing(own)
-        if not own.is_answered and not own.missing:
+        if own.is_answered or own.missing:
+            return
+        if self._left(own.unit):
+            # What carried them is gone since this node answered, and mirrors rest while a barrier is raised.
+            own.done.pop(self._desk.me, None)
+            self._call(own)
+        else:
             own.is_answered = True
             if own.client == NOBODY:
                 self._desk.touch([own.unit])
@@ -311,12 +317,7 @@ class Barriers:
         desk = self._desk
         if served.jobs or self._served.get((served.peer, served.unit)) is not served:
             return  # the end of one barrier may have ended the next of a caller's list
-        dependants = self._dependants(served.unit)
-        left = [
-            name
-            for name in dependants
-            if self._is_in_the_way(served.unit, name) and not self._is_carried(name, served.unit)
-        ]
+        left = self._left(served.unit)
         if left:
             self._stop_again(served, left)
             return
@@ -325,7 +326,7 @@ class Barriers:
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_earlier(served.unit)
         del self._served[(served.peer, served.unit)]
-        desk.touch([served.unit, *dependants])
+        desk.touch([served.unit, *self._dependants(served.unit)])
         if served.peer == desk.me:
             self.hear_done(desk.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
@@ -336,18 +337,12 @@ class Barriers:
         return any(not self._is_carried(name, served.unit) for name in going)
 
     def _is_carried(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a unit can do without what goes down: by other instances, or by another provider."""
-        spec = self._desk.spec(unit)
-        # What is only PartOf= it would be started again at once: an old word of another instance will do.
-        is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
-        if self._readiness.serves(provider, spec, is_sure=is_needed):
-            return True
-        if spec is None or provider not in spec.requires_any or provider in spec.needed:
-            return False
-        others = [name for name in spec.requires_any if name != provider]
-        return unit not in self._desk.state.edges.stopped_with.get(provider, {}) and any(
-            self._readiness.serves(name, spec, is_sure=True) for name in others
-        )
+        return is_carried(self._desk, self._readiness, unit, provider)
+
+    def _left(self, provider: UnitName) -> list[UnitName]:
+        """List what has yet to go down here before a provider may."""
+        there = (name for name in self._dependants(provider) if self._is_in_the_way(provider, name))
+        return [name for name in there if not self._is_carried(name, provider)]
 
     def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
         """Whether something of a dependant runs that has to be down first.

@@ -3,6 +3,7 @@
 
 from synod.base.ids import UnitName
 from synod.engine.desk import Desk
+from synod.engine.readiness import Readiness
 
 
 def falling(desk: Desk, unit: UnitName) -> dict[UnitName, int]:
@@ -35,3 +36,18 @@ def ground(desk: Desk, unit: UnitName) -> dict[UnitName, None]:
         ahead += [one for one in below if one not in found]
         found |= dict.fromkeys(below)
     return found
+
+
+def is_carried(desk: Desk, readiness: Readiness, unit: UnitName, provider: UnitName) -> bool:
+    """Whether a unit can do without what goes down: by other instances, or by another provider."""
+    spec = desk.spec(unit)
+    # What is only PartOf= it would be started again at once: an old word of another instance will do.
+    is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
+    if readiness.serves(provider, spec, is_sure=is_needed):
+        return True
+    if spec is None or provider not in spec.requires_any or provider in spec.needed:
+        return False
+    others = [name for name in spec.requires_any if name != provider]
+    return unit not in desk.state.edges.stopped_with.get(provider, {}) and any(
+        readiness.serves(name, spec, is_sure=True) for name in others
+    )
