@@ -76,8 +76,9 @@ def test_an_instance_is_waited_for_while_its_restart_waits() -> None:
     assert order.index("disk active") < order.index("db active") < order.index("web activating")
 
 
-def test_what_requires_a_unit_waits_for_its_next_try() -> None:
-    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_what_requires_a_unit_waits_for_its_next_try(key: str) -> None:
+    world = cluster(on("db", "b"), on("web", "c", **{key: "db"}, after="db"))
     behave(world, "db", failures=1, restart_usec=2 * SEC)
     assert systemctl(world, "c", "start", "web").status == 0
 

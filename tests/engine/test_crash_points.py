@@ -55,8 +55,8 @@ def after_a_failure() -> World:
     return world
 
 
-def with_slow_db(*, failures: int = 0) -> World:
-    world = pair(is_up=False)
+def with_slow_db(key: str = "requires", *, failures: int = 0) -> World:
+    world = pair(key, is_up=False)
     behave(world, "db", start_usec=100 * MSEC if failures else SEC, failures=failures)
     return world
 
@@ -128,12 +128,20 @@ CASES = {
     "start that fails": Case(
         partial(with_slow_db, failures=1), lambda w: w.systemctl("c", "start", u("web")), (("", ""),), (1, 0)
     ),
+    "start that fails with its await": Case(
+        partial(with_slow_db, "binds_to", failures=1), lambda w: w.systemctl("c", "start", u("web")),
+        (("", ""),), (1, 0),
+    ),
     "start that is cancelled": Case(
         with_slow_db, lambda w: in_a_start(w, "c", "cancel", "web"), (("b", ""),), (1, 0)
     ),
     "stop in a start": Case(with_slow_db, lambda w: in_a_start(w, "c", "stop", "web"), (("b", ""),), (1, 0)),
     "stop of the provider in a start": Case(
         with_slow_db, lambda w: in_a_start(w, "a", "stop", "db"), (("", ""),), (1, 0), "bc"
+    ),
+    "stop of the provider under an await": Case(
+        partial(with_slow_db, "binds_to"), lambda w: in_a_start(w, "a", "stop", "db"),
+        (("", ""),), (1, 0), "bc",
     ),
     "stop": Case(pair, lambda w: w.systemctl("b", "stop", u("db")), (("", ""),)),
     "restart": Case(pair, lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)),

@@ -47,8 +47,9 @@ def holder(world: World, name: str) -> str:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_a_provider_that_has_just_come_up_is_not_up_again_while_it_stops(seed: int) -> None:
-    world = cluster(on("db", "a", failure_limit=0), on("web", "b", requires="db", after="db"), seed=seed)
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_a_provider_that_has_just_come_up_is_not_up_again_while_it_stops(seed: int, key: str) -> None:
+    world = cluster(on("db", "a", failure_limit=0), on("web", "b", **{key: "db"}, after="db"), seed=seed)
     world.run(3 * SEC)
     behave(world, "db", stop_usec=3 * SEC)
     world.systemctl("c", "start", u("web"))
@@ -157,7 +158,7 @@ def test_a_start_that_passed_the_gate_just_before_it_was_closed_is_not_overlooke
 def test_a_gate_that_waits_says_why_the_await_beside_it_was_refused() -> None:
     """A unit that is new to the log is waited for, and its unknown provider is not."""
     world = cluster()
-    world["c"].reload({u("new"): on("new", "b", requires="ghost", after="ghost")})
+    world["c"].reload({u("new"): on("new", "b", binds_to="ghost", after="ghost")})
     world.run_until(lambda: u("new") in world["c"].agent.node.state.rows, "it is reported", 5 * SEC)  # type: ignore[union-attr]
     assert systemctl(world, "c", "start", "new").status != 0
     reason = "no node of the cluster has an annotated unit 'ghost.service'"
@@ -192,7 +193,7 @@ def test_late_news_of_an_earlier_start_does_not_call_off_the_next_one() -> None:
 
 def refused_provider(seed: int = 0) -> World:
     """Return a cluster in which the await for db has just failed, before the gate of web was heard."""
-    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"), seed=seed)
+    world = cluster(on("db", "a"), on("web", "b", binds_to="db", after="db"), seed=seed)
     world.run(3 * SEC)
     synodctl(world, "c", Drain(node=NodeName("a"), is_drained=True))
     world["b"].news_usec = 600 * MSEC
@@ -258,7 +259,7 @@ def test_what_a_node_sees_reaches_the_log_in_order(away: int, restart: int | Non
 
 @pytest.mark.parametrize("seed", range(10))
 def test_what_is_found_up_and_has_been_stopped_is_not_told_to_be_up(seed: int) -> None:
-    world = cluster(on("db", "a"), on("web", "c", requires="db", after="db"), seed=seed)
+    world = cluster(on("db", "a"), on("web", "c", binds_to="db", after="db"), seed=seed)
     world.run(3 * SEC)
     world["a"].news_usec = 400 * MSEC
     lines: list[str] = []
@@ -297,7 +298,7 @@ def test_the_next_await_after_a_move_is_a_wish_again(start_usec: int) -> None:
 
 def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> None:
     desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    desk.specs = {WEB.unit: WEB}
+    desk.specs = {WEB.unit: spec("web", wants="db")}
     leftovers = Leftovers(desk, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
     leftovers.start_ended(WEB.unit)
     leftovers.look(DB.unit)

@@ -385,9 +385,10 @@ def test_a_unit_is_refused_when_nobody_starts_the_one_it_goes_with() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_provider_is_placed_where_the_unit_that_asked_for_it_can_follow(seed: int) -> None:
-    """Its await and its gate ask at the same moment; the provider alone could go anywhere."""
-    web = on("web", "c", requires="db", after="db", colocate_with="db")
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_a_provider_is_placed_where_the_unit_that_asked_for_it_can_follow(seed: int, key: str) -> None:
+    """An await and the gate ask at the same moment; the provider alone could go anywhere."""
+    web = on("web", "c", **{key: "db"}, after="db", colocate_with="db")
     world = cluster(spec("db"), web, seed=seed)
     assert systemctl(world, "b", "start", "web").status == 0
     assert (where(world, "db"), where(world, "web")) == ("c", "c")
@@ -415,8 +416,9 @@ def test_a_unit_that_waits_for_its_provider_is_loaded_meanwhile_once() -> None:
 
 
 @pytest.mark.parametrize("news", [2, 50, 150])
-def test_a_start_goes_on_while_its_provider_is_started_again(news: int) -> None:
-    world = web_on_b_and_db_on_a()
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_a_start_goes_on_while_its_provider_is_started_again(news: int, key: str) -> None:
+    world = web_on_b_and_db_on_a(web=key)
     world.run(3 * SEC)
     behave(world, "db", failures=1, restart_usec=100 * MSEC)
     world["b"].news_usec = news * MSEC

@@ -51,7 +51,7 @@ def test_a_unit_that_needs_many_is_one_decision_and_costs_its_node_nothing(clust
         for name, text in parts.items():
             Path(f"/proc/{cluster.lab.pid(node)}/root/etc/systemd/system/{name}").write_text(text)
     cluster.place(LATE, ("node1",))
-    cluster.place({"whole.service": f"{here}Requires={names}\nAfter={names}\n", "other.service": here})
+    cluster.place({"whole.service": f"{here}Wants={names}\nAfter={names}\n", "other.service": here})
     cluster.ok("node1", "systemctl", "start", "other.service")
     before = cluster.invocation("node1", "other.service")
     cluster.ok("node1", "systemctl", "start", "whole.service")

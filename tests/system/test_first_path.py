@@ -20,13 +20,21 @@ def test_start_on_a_third_node_starts_the_provider_first(cluster: Cluster) -> No
 
 
 def test_start_where_it_belongs(cluster: Cluster) -> None:
-    """The gate asks before the awaits of the same start: what it wishes for includes their providers."""
+    """Its gate waits for the provider, and nothing else does."""
     cluster.ok("node2", "systemctl", "start", "web.service")
     assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
-    asked = [
-        int(cluster.ok("node2", "systemctl", "show", "-P", "ExecMainStartTimestampMonotonic", unit))
-        for unit in ("synod-gate@web.service.service", "synod-await@db.service.service")
-    ]
+    assert "synod-mirror@" not in cluster.ok("node2", "systemctl", "list-dependencies", "web.service")
+
+
+def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
+    """What it wishes for includes their providers."""
+    fond = f"{SERVICE}[X-Synod]\nNodes=node2\nWants=db.service\nAfter=db.service\n"
+    with cluster.units({"fond.service": fond}):
+        cluster.ok("node2", "systemctl", "start", "fond.service")
+        asked = [
+            int(cluster.ok("node2", "systemctl", "show", "-P", "ExecMainStartTimestampMonotonic", unit))
+            for unit in ("synod-gate@fond.service.service", "synod-await@db.service.service")
+        ]
     assert 0 < asked[0] < asked[1]
 
 
@@ -202,3 +210,24 @@ def test_start_order_is_that_of_the_log_not_of_luck(cluster: Cluster) -> None:
         assert cluster.last("node1", "db.service", STARTED) <= cluster.last("node2", "web.service", STARTED)
         cluster.ok("node1", "systemctl", "stop", "db.service")
         assert cluster.last("node2", "web.service", STOPPED) <= cluster.last("node1", "db.service", STOPPING)
+
+
+@pytest.mark.parametrize("verb", ["start", "restart"])
+def test_a_command_for_what_runs_starts_its_failed_provider_or_fails(cluster: Cluster, verb: str) -> None:
+    base = f"{SERVICE}ExecStartPre=/bin/test ! -e /run/broken\n[X-Synod]\nNodes=node1\nFailureLimit=0\n"
+    user = f"{SERVICE}[X-Synod]\nNodes=node2\nRequires=ground.service\nAfter=ground.service\n"
+
+    def bereave() -> None:
+        cluster.ok("node1", "sh", "-c", KILL.format("ground.service"))
+        cluster.wait(lambda: cluster.show("ground.service")["failure"] is not None, "it has failed")
+
+    with cluster.units({"ground.service": base, "tenant.service": user}):
+        cluster.ok("node2", "systemctl", "start", "tenant.service")
+        bereave()
+        cluster.ok("node2", "systemctl", verb, "tenant.service")
+        assert (cluster.active("ground.service"), cluster.active("tenant.service")) == (["node1"], ["node2"])
+        bereave()
+        cluster.ok("node1", "touch", "/run/broken")
+        failed = cluster.run("node2", "timeout", "20", "systemctl", verb, "tenant.service")
+        cluster.ok("node1", "rm", "/run/broken")
+        assert failed.returncode == 1

@@ -2,7 +2,7 @@
 """Barriers: a provider goes down only after what depends on it (safety rules 5.3 to 5.5).
 
 The provider's side begins when the stop job of its hold asks, and ends with the reply. The dependants' side
-stops the mirror and, by the adopted specs, every dependant with a job of its own, because a masked or
+stops any mirror and, by the adopted specs, every dependant with a job of its own, because a masked or
 re-annotated unit has lost its edges; it answers when nothing of them runs. A node that cannot be reached is
 waited for: only the log's word that its dependants are gone counts, never its silence.
 
@@ -287,7 +287,7 @@ class Barriers:
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[self.felling.stop(message.unit, target.unit)] = None
         for name in falling(self._desk, message.unit):
-            if desk.seen(name).is_still and not desk.may_be_starting(name):
+            if desk.seen(name).is_still and not desk.may_be_starting(name) and name not in desk.passed:
                 continue  # it is down, or waits at its closed gate
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
                 continue

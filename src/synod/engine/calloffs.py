@@ -25,21 +25,20 @@ class CallOffs:
         self._proposals = proposals
         self._asking: dict[UnitName, Waiting] = {}
         """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
-        self._passed: dict[UnitName, Waiting] = {}
         self._dropped: dict[UnitName, bool] = {}
-        """Those of them whose job was dropped, and whether the gate was open then."""
+        """Starts past their gates whose job was dropped, and whether the gate was open then."""
         keeper.undecided.append(self._asking)
 
     def passed(self, one: Waiting) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
-        self._passed[one.unit] = one
+        self._desk.passed[one.unit] = one
         self._dropped.pop(one.unit, None)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
-        if unit in self._passed:
+        if unit in self._desk.passed:
             self._dropped[unit] = self._keeper.is_open(unit)
-        if unit in self._asking or unit in self._passed:
+        if unit in self._asking or unit in self._desk.passed:
             self._desk.doubt(unit)
 
     def is_unsure(self, one: Waiting) -> bool:
@@ -50,10 +49,10 @@ class CallOffs:
         """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
         for unit in [unit for unit, one in self._asking.items() if one.client not in waiting]:
             self._let_go(unit)
-        for unit, one in list(self._passed.items()):
+        for unit, one in list(self._desk.passed.items()):
             is_off = unit in self._dropped and self._look_at_dropped(one)
             if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
-                del self._passed[unit]
+                del self._desk.passed[unit]
                 self._dropped.pop(unit, None)
 
     def _look_at_dropped(self, one: Waiting) -> bool:

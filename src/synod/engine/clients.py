@@ -68,7 +68,7 @@ class Clients:
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
         self.leftovers: Final = Leftovers(desk, mirrors)
-        self.restarts: Final = Restarts(desk, keeper, self.call_offs, proposals)
+        self.restarts: Final = Restarts(desk, judge, keeper, self.call_offs, proposals)
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self.lobby: Final = Lobby(desk, mirrors, self._resumption)
         self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
@@ -233,7 +233,9 @@ class Clients:
                 return
             case _ if is_due or self._readiness.is_up(one.unit):
                 one.is_judged = True
-                self._pronounce(one, self._judge.verdict(one.unit, overruled=one.overrules))
+                is_again = isinstance(one.request, Place) and self._readiness.exported(one.unit)
+                verdict = self._judge.hindrance(one.unit) if is_again else None
+                self._pronounce(one, verdict or self._judge.verdict(one.unit, overruled=one.overrules))
             case Want():
                 one.is_resting = True
 

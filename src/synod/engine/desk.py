@@ -10,6 +10,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.effects import Effect, Look, MarkStop, RemoveGrant, Report, RunJob, Send, UnmarkStop
 from synod.engine.messages import Barrier, BarrierDone, Direct, Order, OrderDone, Passable, Relay
+from synod.engine.waiting import Waiting
 from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState, RoleWish
 from synod.model.rows import Grant, Row
@@ -50,8 +51,7 @@ class Desk:
         self.boot = boot
         """This node's incarnation; a node that was fenced becomes a new one."""
         self.agent: Final = agent
-        self.state = ClusterState()
-        self.local: dict[UnitName, LocalUnit] = {}
+        self.state, self.local = ClusterState(), dict[UnitName, LocalUnit]()
         self.awake, self.ending = dict[UnitName, None](), dict[UnitName, None]()
         """Those of them of which something runs, and those that have a stop job."""
         self.specs: dict[UnitName, UnitSpec] = {}
@@ -59,8 +59,7 @@ class Desk:
         self.connected: dict[NodeName, None] = {}
         self.detours: dict[NodeName, dict[NodeName, None]] = {}
         """Nodes to which there is no stream, with the peers that have one to them."""
-        self.is_booting = is_booting
-        self.is_stopping = False
+        self.is_booting, self.is_stopping = is_booting, False
         self.is_registered = False
         """Whether the log has this agent's own entry: from then on the state is not a replay of the past."""
         self.are_units_read = False
@@ -87,6 +86,8 @@ class Desk:
         self.now, self.dirty = Usec(0), dict[UnitName, None]()
         self.gates: dict[UnitName, Epoch] = {}
         """Units whose gate is open, under which grant."""
+        self.passed: dict[UnitName, Waiting] = {}
+        """Starts that have waited at their gates and have yet to begin, with their questions."""
         self._doubts: dict[UnitName, int] = {}
         """Units whose gate was closed, or that were in doubt, with the look that is awaited."""
         self._tray: list[Effect] = []

@@ -43,7 +43,7 @@ class Leftovers:
         spec = self._desk.specs.get(unit)
         if spec is None:
             return
-        for provider in spec.pulled_in:
+        for provider in spec.awaited:
             if not self._mirrors.has_file(provider) and provider not in heard:
                 self._targets[provider] = (bound_of if provider in spec.binds_to else mirror_of)(provider)
                 self._desk.doubt(self._targets[provider])

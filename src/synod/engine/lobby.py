@@ -76,15 +76,20 @@ class Lobby:
         """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
         self._refused[provider] = self._desk.now
         for one in list(self.waiting.values()):
-            spec = self._desk.spec(one.unit) if isinstance(one.request, Place) else None
-            if spec is not None and provider in spec.needed:
+            if isinstance(one.request, Place) and provider in self._fatal(one.unit):
                 self.end(one, status, f"{one.unit} requires {provider}: {text}")
 
     def has_lost_an_await(self, one: Waiting) -> bool:
         """Whether a start ends for an await that failed while the question of its gate was on its way."""
-        spec = self._desk.spec(one.unit)
-        ends = (self._refused.get(name) for name in (spec.needed if spec is not None else ()))
+        ends = map(self._refused.get, self._fatal(one.unit))
         return any(end is not None and end + NEWS_USEC > one.asked_at for end in ends)
+
+    def _fatal(self, unit: UnitName) -> tuple[UnitName, ...]:
+        """Name the providers with whose awaits the start of a unit fails, by this node's drop-in."""
+        spec = self._desk.specs.get(unit)
+        if spec is None:
+            return ()
+        return spec.binds_to if spec.is_exclusive else (*spec.requires, *spec.binds_to)
 
     def gone(self, client: int) -> bool:
         """Forget a client without an answer; its wish stays. Return whether it was waiting."""

@@ -3,6 +3,7 @@
 
 ``synod-mirror@`` goes down only by a barrier or when nobody here needs it, so that a crashed provider leaves
 a Requires= dependant running, as on one node. ``synod-bound@`` goes down whenever the provider is not up.
+What an exclusive unit requires has neither: the gate waits for it, and the barrier stops the unit.
 """
 
 from typing import Final
@@ -53,7 +54,8 @@ class Mirrors:
         is_behind = self._has_missed_an_end(provider)
         is_up = self._readiness.is_up(provider) and not self._is_barred(provider) and not is_behind
         is_sure = is_up and self._readiness.is_confirmed(provider)
-        is_used = bool(users or provider in self.awaited)
+        mirrored = [name for name in users if self._has_mirror(name, provider)]
+        is_used = bool(mirrored or provider in self.awaited)
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
         mirror, bound = self._desk.seen(mirror_of(provider)), self._desk.seen(bound_of(provider))
         if is_up:
@@ -64,7 +66,7 @@ class Mirrors:
         if needs_mirror or mirror.is_gone:
             self._idle_since.pop(provider, None)
         if is_sure and needs_mirror:
-            self._bring_up(provider, users)
+            self._bring_up(provider, mirrored)
         elif not is_up and bound.active == "active" and not self._is_barred(provider):
             self._pause_bound(provider)
             self._run("stop", provider, bound.unit)
@@ -155,6 +157,10 @@ class Mirrors:
     def _is_alive(self, unit: UnitName) -> bool:
         """Whether a unit runs here, is about to, or has the right to."""
         return not self._desk.seen(unit).is_gone or self._desk.grant(unit) is not None
+
+    def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a mirror is started for a unit; one that is up stays for any, whose file may be older."""
+        return provider in self._desk.specs[unit].awaited or self._binds(unit, provider)
 
     def _binds(self, unit: UnitName, provider: UnitName) -> bool:
         spec = self._desk.spec(unit)

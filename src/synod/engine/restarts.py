@@ -15,20 +15,27 @@ from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
 from synod.engine.proposals import Proposals
+from synod.engine.verdict import Judge
 from synod.engine.waiting import NEVER
 from synod.model.command import Desired
 from synod.model.unit import DRAIN, RESTART_JOBS, LocalUnit, hold_of
+from synod.model.wishes import pulled_in
 
 
 class Restarts:
     """The units whose restart is under way."""
 
-    def __init__(self, desk: Desk, keeper: Keeper, call_offs: CallOffs, proposals: Proposals) -> None:
+    def __init__(
+        self, desk: Desk, judge: Judge, keeper: Keeper, call_offs: CallOffs, proposals: Proposals
+    ) -> None:
         self._desk = desk
+        self._judge = judge
         self._keeper = keeper
         self._call_offs = call_offs
         self._proposals = proposals
         self._begun: dict[UnitName, Usec] = {}
+        self._pulling: dict[UnitName, int] = {}
+        """Those that were typed while something that they require was down, with the last entry then."""
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
         """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
 
@@ -38,17 +45,30 @@ class Restarts:
 
     def look(self, unit: UnitName) -> None:
         """Follow the job of a unit."""
-        seen = self._desk.seen(unit)
-        if seen.job in RESTART_JOBS and not seen.is_down:
-            self._begun.setdefault(unit, self._desk.now)
+        desk, seen = self._desk, self._desk.seen(unit)
+        if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
+            self._begun[unit] = desk.now
+            if desk.is_settled and self._judge.is_wanting(unit):
+                self._pulling[unit] = desk.state.applied
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
+            self._pulling.pop(unit, None)
 
     def is_at_gate(self, unit: UnitName) -> bool:
-        """Whether the gate that asks now is that of a restart, of a unit that is still to run here."""
+        """Whether the gate that asks now is that of a restart that has nothing to wish for.
+
+        Its unit is still to run here, and what that requires was up, or has been stopped since.
+        """
         desk = self._desk
+        if unit in self._pulling and not self._is_overtaken(unit, self._pulling[unit]):
+            return False
         may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
         return unit in self._begun and may_stay and self._proposals.wished(unit) is not Desired.STOPPED
+
+    def _is_overtaken(self, unit: UnitName, entry: int) -> bool:
+        """Whether something that a wish would start has been stopped after an entry."""
+        rows = map(self._desk.row, pulled_in(self._desk.state.rows, unit))
+        return any(row.desired is Desired.STOPPED and row.revision > entry for row in rows)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""

@@ -98,6 +98,12 @@ class Judge:
         is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
         return not is_going and self._readiness.serves(name, spec, is_sure=is_sure)
 
+    def is_wanting(self, unit: UnitName) -> bool:
+        """Whether something that a unit requires is down, or on its way there."""
+        spec = self._desk.spec(unit)
+        required = spec.requires if spec is not None else ()
+        return not all(self._serves(name, spec, is_sure=False) for name in required)
+
     def concerned(self, unit: UnitName) -> dict[UnitName, None]:
         """Name the units for whose start news of this one may make a difference."""
         edges, found = self._desk.state.edges, dict[UnitName, None]()
@@ -266,6 +272,10 @@ class Judge:
             or self._company(unit, way)
             or self._placement(unit)
         )
+
+    def hindrance(self, unit: UnitName) -> Verdict | None:
+        """Say what the start of a unit that runs has before it: what that requires may have ended."""
+        return self._providers(unit, ())
 
     def _precondition(self, unit: UnitName) -> Verdict | None:
         """Say what others have to do before a unit can start, though it does not start them."""

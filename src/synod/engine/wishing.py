@@ -96,7 +96,8 @@ class Wishing:
             )
         known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
         is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
-        is_more_wanted = is_for_all or self._is_idle(request.unit)
+        # What a new agent has replayed so far may be of long ago.
+        is_more_wanted = is_for_all or not self._desk.is_registered or self._is_idle(request.unit)
         return self._propose(one, [request.unit] if is_more_wanted else [], Desired.STARTED)
 
     def _is_idle(self, unit: UnitName) -> bool:

@@ -172,8 +172,14 @@ class UnitSpec:
         return next((share for share in self.shares if share.unit == unit), None)
 
     @property
+    def awaited(self) -> tuple[UnitName, ...]:
+        """The units that it pulls in by a mirror; for what an exclusive unit requires its gate waits."""
+        required = () if self.is_exclusive else self.requires
+        return (*required, *self.binds_to, *self.wants, *self.upholds, *self.requires_any)
+
+    @property
     def mirrored(self) -> tuple[UnitName, ...]:
-        """The units for which the nodes of this one have a mirror: it starts, or stops, with them."""
+        """The units for which the nodes of this one may have a mirror: it starts, or stops, with them."""
         return tuple(dict.fromkeys((*self.pulled_in, *self.stop_propagated_from)))
 
     @property

@@ -89,7 +89,7 @@ def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = Fa
     gate = gate_of(spec.unit)
     requires, wants, after = [gate], [hold_of(spec.unit)], [gate]
     for names, mirror, found in (
-        (spec.requires, mirror_of, requires),
+        (() if spec.is_exclusive else spec.requires, mirror_of, requires),
         ((*spec.wants, *spec.upholds, *spec.requires_any), mirror_of, wants),
         (spec.binds_to, bound_of, requires),
     ):

@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What an exclusive unit requires has no mirror: its gate waits for it, and the barrier stops the unit."""
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, row, systemctl, u, where
+
+from synod.engine.requests import StopUnits
+from synod.model.command import Desired
+from synod.model.unit import mirror_of
+from synod.sim.definitions import UP
+from synod.sim.world import World
+
+
+def pair(instances: int | None = 1, after: str = "db") -> World:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after=after, instances=instances))
+    world.run(SEC)
+    return world
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_only_what_runs_everywhere_has_a_mirror(instances: int | None) -> None:
+    world = pair(instances)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    has_mirror = world["c"].services.show(mirror_of(u("db"))).is_up
+    assert has_mirror == (UP + u("db") in world["c"].run) == (instances is None)
+
+
+@pytest.mark.parametrize("stop", ["systemctl", "synodctl"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_start_past_its_gate_fails_when_the_provider_stops(instances: int | None, stop: str) -> None:
+    """It waits for a unit of its own node; left alone it would be skipped, with status 0."""
+    world = pair(instances, after="db disk")
+    world["c"].files.plain[u("disk")] = None
+    behave(world, "disk", start_usec=3 * SEC)
+    world.systemctl("c", "start", u("disk"))
+    start = world.systemctl("c", "start", u("web"))
+    world.run(SEC)
+    if stop == "systemctl":
+        world.systemctl("b", "stop", u("db"))
+    else:
+        world.synodctl("a", StopUnits(unit=u("db"), is_waiting=True))
+    world.run(5 * SEC)
+    assert (start.status, where(world, "db"), where(world, "web")) == (1, "", "")
+
+
+def bereft(instances: int | None = 1) -> World:
+    """Return a cluster in which web runs on after db has failed; it wants cache, and is slow to stop."""
+    web = on("web", "c", requires="db", wants="cache", after="db", instances=instances)
+    world = cluster(on("db", "b", failure_limit=0), on("cache", "a"), web)
+    systemctl(world, "c", "start", "web")
+    world["b"].services.crash(u("db"))
+    world.run(2 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "c")
+    behave(world, "web", stop_usec=4 * SEC)
+    return world
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_restart_starts_a_provider_that_has_failed(instances: int | None) -> None:
+    world = bereft(instances)
+    assert systemctl(world, "c", "restart", "web").status == 0
+    assert (where(world, "db"), where(world, "web")) == ("b", "c")
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_start_of_what_runs_fails_with_its_provider(instances: int | None) -> None:
+    """At once: it waited for its timeout, since the unit itself was up."""
+    world = bereft(instances)
+    behave(world, "db", failures=1)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(2 * SEC)
+    assert (start.status, where(world, "web")) == (1, "c")
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_new_agent_does_not_judge_a_start_by_half_of_the_log(seed: int) -> None:
+    world = cluster(on("db", "b", failure_limit=0), on("web", "c", requires="db", after="db"), seed=seed)
+    world.run(SEC)
+    systemctl(world, "c", "start", "web")
+    world.run(2 * SEC)
+    world["b"].services.crash(u("db"))
+    world.run(2 * SEC)
+    world["c"].kill_agent()
+    assert systemctl(world, "c", "start", "web").status == 0
+    assert where(world, "db") == "b"
+
+
+def test_a_restart_that_wishes_does_not_undo_a_stop_that_comes_after_it() -> None:
+    world = bereft()
+    world.systemctl("c", "restart", u("web"))
+    world.run(500 * MSEC)
+    systemctl(world, "a", "stop", "cache")
+    world.run(7 * SEC)
+    assert (row(world, "cache").desired, where(world, "cache")) == (Desired.STOPPED, "")
+
+
+def test_the_await_of_another_unit_does_not_end_a_start() -> None:
+    db = on("db", "b", dependency_timeout_usec=SEC)
+    world = cluster(db, on("web", "c", requires="db", after="db"), on("user", "c", wants="db", after="db"))
+    behave(world, "db", start_usec=3 * SEC)
+    world.systemctl("c", "start", u("user"))
+    assert systemctl(world, "c", "start", "web").status == 0
