@@ -11,6 +11,7 @@ import subprocess
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import chain
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -64,8 +65,18 @@ class Stage(Rig):
         return self.site.disk(node) / "said"
 
     def last_words(self, node: str) -> str:
-        """Quote the end of that file: it goes with the stage."""
-        return "\n".join([":", *self.said(node).read_text(errors="replace").splitlines()[-_LAST_LINES:]])
+        """Quote the end of that file, and of a server's log: they go with the stage."""
+        files = [path for path in (self.said(node), self.site.disk(node) / "log") if path.exists()]
+        ends = (path.read_text(errors="replace").splitlines()[-_LAST_LINES:] for path in files)
+        return "\n".join([":", *chain.from_iterable(ends)])
+
+    def wait_whole(self) -> None:
+        """Wait until the machines agree on a leader, or say what each has said last."""
+        try:
+            super().wait_whole()
+        except TimedOutError as error:
+            words = (f"{node} (status {self.voter(node).poll()}){self.last_words(node)}" for node in NODES)
+            raise TimedOutError("\n".join((str(error), *words))) from error
 
     # Runs
 
