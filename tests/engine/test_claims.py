@@ -219,7 +219,8 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(verb: str, has_quo
 
 def runs_without_its_annotation(before: str) -> World:
     """Return rivals of which db runs on c, where its annotation is taken away; the others change theirs."""
-    world = cluster(on("db", "c", instances=1 if before == "granted" else None), on("web", "a", conflicts="db"))
+    db = on("db", "c", instances=1 if before == "granted" else None)
+    world = cluster(db, on("web", "a", conflicts="db"))
     systemctl(world, "c", "start", "db")
     world.run(SEC)
     world["c"].reload({u("web"): world.specs[u("web")]})

@@ -27,7 +27,7 @@ from synod.model.state import Change
 from synod.model.unit import hold_of, subject_of
 
 COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a stop waits for its wish to be committed."""
+"""How long a stop waits for its wish to be committed, and for that of a start that has replaced it."""
 
 
 class Holds:
@@ -58,10 +58,11 @@ class Holds:
     @property
     def deadline(self) -> Usec | None:
         """When the first one has been waited for long enough."""
-        if not self._asking and not self._early:
+        replaced = self._keeper.replaced
+        if not self._asking and not self._early and not replaced:
             return None
         asking = [until for _, until in self._asking.values()]
-        return min((*asking, *(until for _, until, _ in self._early.values())))
+        return min((*asking, *replaced.values(), *(until for _, until, _ in self._early.values())))
 
     def ask(self, client: int, request: ReleaseHold) -> None:
         """Take a hold's question."""
@@ -117,10 +118,13 @@ class Holds:
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
-        """Start what OnFailure= names after a timeout, as PID 1 does; the unit may still come up.
+        """Note a stop that was replaced; start what OnFailure= names after a timeout, as PID 1 does.
 
         A start of the keeper's that leaves nothing behind is told by the unit's release.
         """
+        is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
+        if is_said and not self._desk.is_own_stop(unit):
+            self._keeper.replaced[unit] = Usec(self._desk.now + COMMIT_USEC)
         is_told = self._keeper.is_starting(unit) and self._desk.seen(unit).is_still
         grant, spec = self._desk.grant(unit), self._desk.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_told:
@@ -162,11 +166,11 @@ class Holds:
                 self._memos.leave(hold_of(unit), Memo(is_said=True))
             answered()
             was_late = self._keeper.only_here.pop(unit, None) is not None
-            if change is None or (change.refusal and was_late):
+            if change is None or (change.refusal and (was_late or self._desk.row(unit).is_wanted)):
                 why = change.refusal if change is not None else "no quorum for too long"
                 text = f"The stop of '{unit}' was dropped: {why}."
                 self._desk.report(MessageId.WISH_DROPPED, PRIORITY_WARNING, text, unit)
-                self._keeper.forgive(unit)
+            self._keeper.forgive(unit)  # also if it counts: the next word may come in the same breath
 
         # With a revision always: what somebody else said meanwhile is newer than this stop.
         wish = Wish(unit=unit, desired=Desired.STOPPED, node=self._desk.me, revision=revision)
@@ -174,6 +178,9 @@ class Holds:
 
     def tick(self) -> None:
         """Let go of what could not be committed in time."""
+        for unit in [unit for unit, until in self._keeper.replaced.items() if until <= self._desk.now]:
+            del self._keeper.replaced[unit]
+            self._desk.touch([unit])
         for client, (request, until, is_ours) in list(self._early.items()):
             if until > self._desk.now:
                 continue

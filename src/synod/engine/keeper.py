@@ -12,6 +12,7 @@ from typing import Final
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.messages import MessageId
+from synod.base.usec import Usec
 from synod.engine.barriers import Barriers
 from synod.engine.course import Course, inherited
 from synod.engine.desk import EPOCH_NONE, Desk
@@ -63,6 +64,8 @@ class Keeper:
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
+        self.replaced: Final[dict[UnitName, Usec]] = {}
+        """Stops in the log whose job has given way to another, and until when its gate may take to ask."""
         self.undecided: Final[list[Container[UnitName]]] = []
         """Starts that may have been called off, from each part that can tell; it touches what it lets go."""
 
@@ -254,7 +257,8 @@ class Keeper:
         course.begin_anew()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
-        if seen.is_down or (seen.active == "deactivating" and seen.job == "start"):
+        is_new = unit in self.replaced and not (self._desk.row(unit).is_wanted or self._desk.yields(unit))
+        if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
             pass  # a start job waits at the gate, where it says what is wanted; leftovers heed no job
         elif course.job is not None or self._desk.is_stopping or unit in self._desk.defiant:
             pass
@@ -403,11 +407,11 @@ class Keeper:
         return course is not None and course.job is not None and not course.is_being_stopped
 
     def forgive(self, unit: UnitName) -> None:
-        """Forget a stop that somebody else's later word has overtaken."""
+        """Forget a stop that a later word has overtaken, or may: what it takes down has not ended."""
         self.only_here.pop(unit, None)
         course = self._courses.get(unit)
         if course is not None:
-            course.was_tried, course.ending = False, None
+            course.begin_anew()
         self._desk.touch([unit])
 
     def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:

@@ -90,7 +90,7 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecBook, edges: Edges, in
             if nodes[node].state in _SILENT and row.observed.get(node, "inactive") in DOWN_STATES:
                 row.observed[node] = UNHEARD  # it was given a start, and may not have told of it
         copies = {grant.node: index for grant in row.grants.values()} | row.found
-        row.grants, row.found = {}, {node: since for node, since in copies.items() if node not in row.reports}
+        row.grants, row.found = {}, {node: at for node, at in copies.items() if node not in row.reports}
     elif old is not None and not old.is_exclusive:
         # Also where the annotation is gone: the copy that was granted before that ran on.
         known = dict.fromkeys((*row.reports, *row.observed))
