@@ -7,6 +7,7 @@ import pytest
 from scenario import (
     MSEC,
     SEC,
+    Order,
     becomes,
     behave,
     cluster,
@@ -24,7 +25,7 @@ from scenario import (
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.events import UnitSeen
-from synod.engine.requests import MoveTo, Place, SayAttribute, StartUnits
+from synod.engine.requests import MoveTo, Place, RestartUnits, SayAttribute, StartUnits
 from synod.model.command import Desired
 from synod.model.unit import LocalUnit
 from synod.model.wishes import CIRCLES_MAX
@@ -59,6 +60,53 @@ def test_it_is_done_again_for_each_start() -> None:
     world.run_until(lambda: runs(world) == 2, "the command runs again")
     assert world["b"].services.runs(u("web")) == 1
     assert world.wait(call).status == 0
+    assert (runs(world), where(world, "web")) == (2, "b")
+
+
+@pytest.mark.parametrize("program", ["systemctl", "synodctl"])
+def test_it_is_done_again_between_the_halves_of_a_restart(program: str) -> None:
+    world = prepared()
+    behave(world, "web", stop_usec=SEC)
+    systemctl(world, "b", "start", "web")
+    world.run(SEC)
+    order = Order(world)
+    if program == "systemctl":
+        assert systemctl(world, "b", "restart", "web").status == 0
+    else:
+        assert synodctl(world, "c", RestartUnits(unit=u("web"))).status == 0
+    moves = ("web inactive", "tables activating", "tables inactive", "web activating")
+    assert sorted(moves, key=order.index) == list(moves)
+    assert (runs(world), where(world, "web")) == (2, "b")
+
+
+def test_a_restart_fails_with_it() -> None:
+    world = prepared()
+    systemctl(world, "b", "start", "web")
+    behave(world, "tables", failures=1)
+    assert systemctl(world, "b", "restart", "web").status == 1
+    world.run(5 * SEC)
+    assert (runs(world), where(world, "web")) == (2, "")
+
+
+def test_it_is_not_done_again_for_an_automatic_restart() -> None:
+    world = prepared()
+    behave(world, "web", restart_usec=100 * MSEC)
+    systemctl(world, "b", "start", "web")
+    world["b"].services.crash(u("web"))
+    world.run(3 * SEC)
+    assert (runs(world), where(world, "web"), world["b"].services.runs(u("web"))) == (1, "b", 2)
+
+
+def test_a_restart_that_is_stopped_leaves_nothing_in_the_way_of_a_start_from_elsewhere() -> None:
+    world = prepared()
+    behave(world, "web", stop_usec=SEC)
+    systemctl(world, "b", "start", "web")
+    world.systemctl("b", "restart", u("web"))
+    world.run(100 * MSEC)
+    systemctl(world, "b", "stop", "web")
+    world.run(SEC)
+    assert runs(world) == 1
+    assert systemctl(world, "a", "start", "web").status == 0
     assert (runs(world), where(world, "web")) == (2, "b")
 
 

@@ -140,6 +140,11 @@ def test_what_requires_a_command_starts_when_that_is_done_or_skipped(cluster: Cl
             done = cluster.last("node2", "tables.service", STARTED)
             assert done <= cluster.last("node1", "shop.service", STARTED)
             cluster.ok("node1", "systemctl", "stop", "shop.service")
+        cluster.ok("node1", "systemctl", "start", "shop.service")
+        assert cluster.systemctl("node1", "restart", "shop.service") == 0
+        assert len(cluster.moments("node2", "tables.service", STARTING)) == 4
+        done = cluster.last("node2", "tables.service", STARTED)
+        assert done <= cluster.last("node1", "shop.service", STARTED)
         assert cluster.systemctl("node3", "start", "guest.service") == 0
         assert cluster.active("guest.service") == ["node1"]
         assert cluster.moments("node2", "idle.service", STARTING) == []

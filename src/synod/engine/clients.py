@@ -152,7 +152,8 @@ class Clients:
         What the start waits for may just have been stopped by somebody.
         """
         if isinstance(request, Place):
-            return self._desk.is_being_started(request.unit)
+            is_pulling = self.restarts.pulls(request.unit) and self._desk.row(request.unit).is_wanted
+            return self._desk.is_being_started(request.unit) and not is_pulling
         if not isinstance(request, Want):
             return False
         users = self._desk.state.edges.named_by.get(request.unit, {})
@@ -197,6 +198,7 @@ class Clients:
             if self.call_offs.is_called_off(one):
                 self._call_off(one)
             elif one.is_committed and self._desk.is_settled:
+                self.restarts.has_asked(one)
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:
                 self.lobby.show(one, "waiting for the cluster's log to accept the wish")

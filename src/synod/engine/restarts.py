@@ -15,8 +15,9 @@ from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
 from synod.engine.proposals import Proposals
+from synod.engine.requests import Place
 from synod.engine.verdict import Judge
-from synod.engine.waiting import NEVER
+from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired
 from synod.model.unit import DRAIN, RESTART_JOBS, LocalUnit, hold_of
 from synod.model.wishes import pulled_in
@@ -50,9 +51,24 @@ class Restarts:
             self._begun[unit] = desk.now
             if desk.is_settled and self._judge.is_wanting(unit):
                 self._pulling[unit] = desk.state.applied
+                if self._requires_a_command(unit) and not seen.has_failed:
+                    self._judge.unprepared[unit] = None
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
             self._pulling.pop(unit, None)
+            self._judge.unprepared.pop(unit, None)
+
+    def _requires_a_command(self, unit: UnitName) -> bool:
+        """Whether an exclusive unit requires something that is done: its gate would stay open."""
+        spec = self._desk.spec(unit)
+        required = spec.requires if spec is not None and spec.is_exclusive else ()
+        return any(self._desk.row(name).is_done for name in required)
+
+    def has_asked(self, one: Waiting) -> None:
+        """Note that the log has what a client had to say."""
+        if one.unit in self._judge.unprepared and isinstance(one.request, Place):
+            del self._judge.unprepared[one.unit]
+            self._desk.touch([one.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
         """Whether the gate that asks now is that of a restart that has nothing to wish for.
@@ -60,15 +76,18 @@ class Restarts:
         Its unit is still to run here, and what that requires was up, or has been stopped since.
         """
         desk = self._desk
-        if unit in self._pulling and not self._is_overtaken(unit, self._pulling[unit]):
+        if self.pulls(unit):
             return False
         may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
         return unit in self._begun and may_stay and self._proposals.wished(unit) is not Desired.STOPPED
 
-    def _is_overtaken(self, unit: UnitName, entry: int) -> bool:
-        """Whether something that a wish would start has been stopped after an entry."""
+    def pulls(self, unit: UnitName) -> bool:
+        """Whether a restart has to wish for what its unit requires, and would undo no later stop."""
+        entry = self._pulling.get(unit)
+        if entry is None:
+            return False
         rows = map(self._desk.row, pulled_in(self._desk.state.rows, unit))
-        return any(row.desired is Desired.STOPPED and row.revision > entry for row in rows)
+        return not any(row.desired is Desired.STOPPED and row.revision > entry for row in rows)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""

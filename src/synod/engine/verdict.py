@@ -60,6 +60,8 @@ class Judge:
         self._readiness = readiness
         self._barriers = barriers
         self.places: Final = Places(desk)
+        self.unprepared: Final[dict[UnitName, None]] = {}
+        """Units that restart, and have yet to ask for the commands that were done for their last start."""
         self._missed: dict[UnitName, UnitName] = {}
         """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
         self._failed: dict[UnitName, tuple[int, Usec]] = {}
@@ -73,7 +75,7 @@ class Judge:
         For a unit that runs, its Restart= included, an old word of a provider is good enough.
         """
         spec = self._desk.spec(unit)
-        if spec is None or self._desk.is_leaving or self._desk.is_stopping:
+        if spec is None or self._desk.is_leaving or self._desk.is_stopping or unit in self.unprepared:
             return False
         if spec.is_exclusive and self._desk.yields(unit):
             return False
