@@ -214,3 +214,21 @@ def test_a_stop_that_a_word_from_elsewhere_overtakes_is_no_end() -> None:
     world.run(5 * SEC)
     assert (where(world, "web"), where(world, "front")) == ("c", "b")
     assert said(world["c"], MessageId.WISH_DROPPED, "web")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_start_that_is_stopped_past_its_gate_was_not_skipped(seed: int) -> None:
+    """Seed 44300: it counted as done, and what required it started. The wish is that of the other unit."""
+    db = on("db", "b", after="disk")
+    world = cluster(db, on("web", "c", requires="db", after="db"), on("other", "b"), seed=seed)
+    systemctl(world, "b", "start", "other")  # the fuse burns, so the gate opens with the grant
+    world["b"].files.plain[u("disk")] = None
+    behave(world, "disk", start_usec=2 * SEC)
+    world.systemctl("b", "start", u("disk"))
+    world.systemctl("b", "start", u("db"))
+    world.run(500 * MSEC)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(500 * MSEC)
+    systemctl(world, "b", "stop", "db")
+    world.run(3 * SEC)
+    assert (start.status, where(world, "db"), where(world, "web")) == (0, "b", "c")

@@ -27,12 +27,12 @@ class CallOffs:
         """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
         self._dropped: dict[UnitName, bool] = {}
         """Starts past their gates whose job was dropped, and whether the gate was open then."""
-        keeper.undecided.append(self._asking)
+        keeper.undecided.extend((self._asking, self._dropped))
 
     def passed(self, one: Waiting) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._desk.passed[one.unit] = one
-        self._dropped.pop(one.unit, None)
+        self._settle(one.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
@@ -53,7 +53,16 @@ class CallOffs:
             is_off = unit in self._dropped and self._look_at_dropped(one)
             if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
                 del self._desk.passed[unit]
-                self._dropped.pop(unit, None)
+                self._settle(unit)
+
+    def _settle(self, unit: UnitName) -> None:
+        """Let the keeper go on; a start that never began looks like one that a condition has skipped."""
+        if self._dropped.pop(unit, None) is None:
+            return
+        seen = self._desk.seen(unit)
+        if seen.is_gone and seen.was_skipped:
+            self._keeper.forgive(unit)
+        self._desk.touch([unit])
 
     def _look_at_dropped(self, one: Waiting) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (engine.restarts); say if so."""
@@ -62,7 +71,7 @@ class CallOffs:
             self.take_back(one)
             return True
         if not self._desk.is_in_doubt(unit):
-            del self._dropped[unit]
+            self._settle(unit)
         return False
 
     def is_called_off(self, one: Waiting) -> bool:

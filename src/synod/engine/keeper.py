@@ -408,7 +408,6 @@ class Keeper:
 
     def forgive(self, unit: UnitName) -> None:
         """Forget a stop that a later word has overtaken, or may: what it takes down has not ended."""
-        self.only_here.pop(unit, None)
         course = self._courses.get(unit)
         if course is not None:
             course.begin_anew()
