@@ -122,8 +122,8 @@ def test_a_stop_without_a_quorum_does_not_undo_a_later_start(verb: str, pause: i
     world.network.heal_all()
     world.run(10 * SEC)
     assert where(world, "web") == "c"
-    is_still_up = verb == "start" and pause < COMMIT_USEC  # the cluster's stop may take the start's place
-    assert call.answer == "done" or (is_still_up and call.answer == "canceled")
+    is_replaced = verb == "start" and 100 * MSEC < pause < COMMIT_USEC  # by the cluster's stop
+    assert call.answer == ("canceled" if is_replaced else "done")
 
 
 @pytest.mark.parametrize("pause", PAUSES)
@@ -176,7 +176,7 @@ def test_a_gate_that_has_hung_up_is_forgotten() -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit(seed: int) -> None:
-    """From when the gate is closed: before that nobody hears of the start, see synod(7)."""
+    """From when the gate is closed: before that nobody hears of the start, see synod-unit(5)."""
     wrong = []
     for later_usec in range(0, 7 * MSEC, MSEC):
         world = cluster(on("web", "c"), seed=seed)
