@@ -7,6 +7,8 @@ happened.
     cluster A B C           nodes of a cluster, up, each other's members, their first words said
     run 5s                  let time pass; packets are not printed
     watch 1s                the same, and print packets, without rumours about nodes that do as well as known
+    asks A 5s               let time pass, and print how many questions A asked
+    streams                 from now on all hear each other's streams, unless they are cut
     cut A B / heal          lose everything between A and B; stop doing so
     mute A B                lose datagrams from A to B, and nothing else
     kill A / start A [N]    power cut; a new life, with incarnation N
@@ -50,6 +52,7 @@ from synod.gossip.messages import (
     Attributes,
     Faulty,
     Message,
+    Ping,
     PingRequest,
     Profile,
     Rumour,
@@ -66,6 +69,7 @@ class Stage(World):
         self.delay = 4
         self._lines: list[str] = []
         self._is_watching = False
+        self._askers: list[NodeName] = []
         self._muted: set[tuple[NodeName, NodeName]] = set()
 
     def perform(self, command: str) -> list[str]:
@@ -84,6 +88,7 @@ class Stage(World):
         return effects
 
     def post(self, source: Host, target: Host, messages: tuple[Message, ...]) -> None:
+        self._askers += [source.name for message in messages if isinstance(message, Ping)]
         if (source.name, target.name) not in self._muted:
             super().post(source, target, messages)
 
@@ -101,6 +106,16 @@ class Stage(World):
         self.run(parse_span(span))
 
     do_watch = do_run
+
+    def do_asks(self, name: str, span: str) -> None:
+        self._askers.clear()
+        self.do_run(span)
+        self._lines.append(f"{name}: questions in {span}: {self._askers.count(NodeName(name))}")
+
+    def do_streams(self) -> None:
+        self.has_streams = True
+        for host in self.hosts.values():
+            self._beat(host, host.life)
 
     def do_cut(self, one: str, other: str) -> None:
         self.sever([one], [other])

@@ -17,7 +17,7 @@ def test_what_grows_with_the_cluster(nodes: int, retransmits: int, period: int) 
 @pytest.mark.parametrize("wrong", [
     {"probe_interval": Usec(500_000)}, {"nack_timeout": Usec(500_000)}, {"nack_timeout": Usec(0)},
     {"stall": Usec(0)}, {"stall": Usec(600_000)}, {"gossip_interval": Usec(0)},
-    {"exchange_interval": Usec(-1)},
+    {"exchange_interval": Usec(-1)}, {"calm_interval": Usec(0)},
 ])
 def test_impossible_timings_are_refused(wrong: dict[str, Usec]) -> None:
     with pytest.raises(ValueError, match="need "):

@@ -7,6 +7,10 @@ by all ways at the same time: whether it answers decides what its silence means.
 
 All are asked once in a shuffled round before any is asked again, so the time to the first question has a
 bound. A helper that gets no answer says so, and shows that at least the two of them can talk.
+
+While every member has a stream, a question could accuse nobody: it only shows that datagrams pass. So after
+a prompt answer some periods go by without one. They are still counted off one by one, for it is by a late
+period that a node knows that it stood still.
 """
 
 from dataclasses import dataclass, field
@@ -57,6 +61,7 @@ class Detector:
         self._seq = state.entropy.below(1 << 32)
         self._probe: _Probe | None = None
         self._next = Usec(0)
+        self._calm_until = Usec(0)
         self._relays: dict[int, _Relay] = {}
 
     def start(self) -> None:
@@ -135,6 +140,9 @@ class Detector:
     def _begin(self) -> None:
         state, faulty = self._state, 0
         self._next = Usec(state.now + state.health.scaled(state.timing.probe_interval))
+        if state.now < self._calm_until and self._is_calm:
+            return
+        self._calm_until = state.now
         for _ in range(len(self._order)):
             member = self._advance()
             if member.is_reachable:
@@ -198,6 +206,13 @@ class Detector:
         if member.is_blocked:
             member.is_blocked = False
             self._state.effects.append(DatagramsBlocked(peer=member.name, is_blocked=False))
+        if not probe.helpers and probe.ask_others is not None and self._is_calm:
+            self._calm_until = Usec(probe.began + self._state.timing.calm_interval)
+
+    @property
+    def _is_calm(self) -> bool:
+        """Whether there is nothing to find out: no doubt of this node, of a member, or of its datagrams."""
+        return not self._state.health.score and all(member.is_undoubted for member in self._state.members)
 
     # Peers
 

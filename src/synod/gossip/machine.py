@@ -19,12 +19,13 @@ Laws
 
 Theory of operation
 
-``step`` hands one event to the part concerned. The Detector asks one member in each period and accuses those
-that do not answer; Opinions holds what is thought of each, and turns suspicions that ran out into faults;
-Myself answers what is said of this node; news goes into the Queue, rides on every packet, and, while there
-is any, goes to a few random members in rounds; the Exchange compares everything with one member now and
-then. The deadline is the earliest of all of theirs; an event that comes long after it shows that this node
-itself stood still, and then the time that was missed is held against nobody.
+``step`` hands one event to the part concerned. The Detector asks one member in each period, less often while
+streams watch them all, and accuses those that do not answer; Opinions holds what is thought of each, and
+turns suspicions that ran out into faults; Myself answers what is said of this node; news goes into the
+Queue, rides on every packet, and, while there is any, goes to a few random members in rounds; the Exchange
+compares everything with one member now and then. The deadline is the earliest of all of theirs; an event
+that comes long after it shows that this node itself stood still, and then the time that was missed is held
+against nobody.
 """
 
 from collections.abc import Iterable

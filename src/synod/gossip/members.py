@@ -79,6 +79,11 @@ class Member:
         return self.status is Status.ALIVE or self.status is Status.SUSPECT
 
     @property
+    def is_undoubted(self) -> bool:
+        """Whether it has a stream, nobody accuses it, and it answered when it was last asked."""
+        return self.status is Status.ALIVE and self.stream_heard is not None and not self.deaf_probes
+
+    @property
     def rumour(self) -> Alive | Suspect | Faulty:
         """What to tell of it one by one, itself included.
 

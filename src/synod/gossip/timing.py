@@ -53,6 +53,7 @@ EXCHANGE_PACKETS_MAX: Final = 8
 """Packets in answer to one of an exchange: 10 kB; what is left over waits for the next."""
 
 _PROBE_INTERVAL: Final = Usec(1 * USEC_PER_SEC)
+_CALM_INTERVAL: Final = Usec(10 * USEC_PER_SEC)
 _PROBE_TIMEOUT: Final = Usec(500 * USEC_PER_MSEC)
 _NACK_TIMEOUT: Final = Usec(400 * USEC_PER_MSEC)
 _GOSSIP_INTERVAL: Final = Usec(200 * USEC_PER_MSEC)
@@ -68,6 +69,9 @@ class Timing:
 
     probe_interval: Usec = _PROBE_INTERVAL
     """One member is probed in each: the load does not depend on the size of the cluster."""
+
+    calm_interval: Usec = _CALM_INTERVAL
+    """Between probes while streams watch all members; a firewall that drops them is found so much later."""
 
     probe_timeout: Usec = _PROBE_TIMEOUT
     """Silence after which others are asked to try; half the interval leaves them the other half."""
@@ -110,7 +114,7 @@ class Timing:
             raise ValueError("need 0 < nack_timeout < probe_timeout < probe_interval")
         if not 0 < self.stall < self.probe_interval - self.probe_timeout + 1:
             raise ValueError("need 0 < stall <= probe_interval - probe_timeout")
-        if min(self.gossip_interval, self.exchange_soon, self.exchange_interval) <= 0:
+        if min(self.calm_interval, self.gossip_interval, self.exchange_soon, self.exchange_interval) <= 0:
             raise ValueError("need intervals > 0")
 
     def suspicion_shortest(self, nodes: int) -> Usec:
