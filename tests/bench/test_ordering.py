@@ -8,7 +8,7 @@ from bench_ordering import chart
 from bench_ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, Figures, Idle, result, table
 from bench_ordering.shapes import Shape, Unit, chain, fan
 
-IDLE = Idle(units=1000, cpu_percent=0.5, reloads=0, agent_kb=3.0, manager_kb=1.0)
+IDLE = Idle(units=1000, cpu_percent=0.5, follower_cpu_percent=0.25, reloads=0, agent_kb=3.0, manager_kb=1.0)
 
 
 def compared() -> Figures:
@@ -32,6 +32,7 @@ def test_the_last_line_has_every_ratio():
     assert said["ratios"] == {"chain20": 2.0, **unmeasured}
     assert said["figures"]["chain20_synod_median_s"] == 0.3
     assert said["figures"]["idle_cpu_percent"] == 0.5
+    assert said["figures"]["idle_follower_cpu_percent"] == 0.25
 
 
 def test_the_table_has_a_line_for_each_system():

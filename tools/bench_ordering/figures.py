@@ -44,7 +44,9 @@ class Idle:
 
     units: int
     cpu_percent: float
-    """Of one processor, by the agent."""
+    """Of one processor, by the agent, which leads as well."""
+    follower_cpu_percent: float
+    """The most of the other agents, which know of the units by the log."""
     reloads: int
     """How often systemd read all unit files again."""
     agent_kb: float
@@ -55,8 +57,9 @@ class Idle:
     def lines(self) -> list[str]:
         """Return it for people."""
         return [
-            f"{self.units} annotated units on a node where nothing happens:",
+            f"{self.units} annotated units on the leader, while nothing happens:",
             f"    the agent uses {self.cpu_percent:.2f} % of a processor (goal: below 1)",
+            f"    that of a follower {self.follower_cpu_percent:.2f} %",
             f"    {self.reloads} daemon-reloads (goal: 0)",
             f"    memory for each unit: agent {self.agent_kb:.1f} kB, PID 1 {self.manager_kb:.1f} kB",
         ]
@@ -98,6 +101,7 @@ def result(figures: Figures, idle: Idle) -> str:
     flat |= {
         "idle_units": idle.units, "idle_reloads": idle.reloads,
         "idle_cpu_percent": rounded(idle.cpu_percent, 4),
+        "idle_follower_cpu_percent": rounded(idle.follower_cpu_percent, 4),
         "agent_kb_per_unit": rounded(idle.agent_kb, 4), "manager_kb_per_unit": rounded(idle.manager_kb, 4),
     }  # fmt: skip
     return json.dumps({"bench": "ordering", "ratios": ratios, "figures": flat})

@@ -14,7 +14,6 @@ from witness.agent import wait_reported
 
 UNITS: Final = 1000
 WATCH_SEC: Final = 30.0
-_NODE: Final = NODES[0]
 _REST_SEC: Final = 2.0
 _REST_SHARE: Final = 0.1
 """Of a processor: whoever uses less has read all that is new."""
@@ -22,52 +21,63 @@ _MANAGER: Final = 1
 
 
 def measure(rig: Rig) -> Idle:
-    """Give one node many units, and look on while nothing is asked of it."""
-    agent = int(rig.run(_NODE, "systemctl", "show", "--property=MainPID", "--value", "synod.service"))
-    processes = (agent, _MANAGER)
+    """Give the leader many units, for it has the most to do; look on while nothing is asked of anybody."""
+    status = rig.ask("status")
+    leader = status["leader"]
+    agents = {node: _agent(rig, node) for node in NODES}
+    processes = (agents[leader], _process(rig, leader, _MANAGER))
     _settle(rig, processes)
-    before = [_memory_kb(rig, pid) for pid in processes]
-    units = [Unit(name=f"idle{number}.service", node=_NODE) for number in range(UNITS)]
-    rig.write(_NODE, {unit.name: unit.annotated() for unit in units})
-    wait_reported(rig.lab, [_NODE], (unit.name for unit in units))
+    before = [_memory_kb(process) for process in processes]
+    units = [Unit(name=f"idle{number}.service", node=leader) for number in range(UNITS)]
+    rig.write(leader, {unit.name: unit.annotated() for unit in units})
+    wait_reported(rig.lab, [leader], (unit.name for unit in units))
     _settle(rig, processes)
-    after = [_memory_kb(rig, pid) for pid in processes]
-    reloads, cpu = _reloads(rig), _cpu_sec(rig, agent)
+    after = [_memory_kb(process) for process in processes]
+    reloads = _reloads(rig, leader)
     if not reloads:
         raise SynodError("the journal does not say when unit files were read")
+    began = {node: _cpu_sec(agent) for node, agent in agents.items()}
     time.sleep(WATCH_SEC)
+    percent = {node: 100 * (_cpu_sec(agent) - began[node]) / WATCH_SEC for node, agent in agents.items()}
+    if rig.ask("status")["term"] != status["term"]:
+        raise SynodError("there was an election while nothing was to happen")
     agent_kb, manager_kb = ((late - early) / UNITS for early, late in zip(before, after, strict=True))
-    return Idle(units=UNITS, cpu_percent=100 * (_cpu_sec(rig, agent) - cpu) / WATCH_SEC,
-                reloads=_reloads(rig) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)  # fmt: skip
+    return Idle(units=UNITS, cpu_percent=percent.pop(leader), follower_cpu_percent=max(percent.values()),
+                reloads=_reloads(rig, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
 
 
-def _settle(rig: Rig, processes: tuple[int, ...]) -> None:
+def _agent(rig: Rig, node: str) -> Path:
+    said = rig.run(node, "systemctl", "show", "--property=MainPID", "--value", "synod.service")
+    return _process(rig, node, int(said))
+
+
+def _process(rig: Rig, node: str, pid: int) -> Path:
+    """Return the folder of a process, by its number on the node."""
+    return Path(f"/proc/{rig.lab.pid(node)}/root/proc/{pid}")
+
+
+def _settle(rig: Rig, processes: tuple[Path, ...]) -> None:
     """Wait until all of them are idle."""
 
     def are_idle() -> bool:
-        before = sum(_cpu_sec(rig, pid) for pid in processes)
+        before = sum(map(_cpu_sec, processes))
         time.sleep(_REST_SEC)
-        return sum(_cpu_sec(rig, pid) for pid in processes) - before < _REST_SHARE * _REST_SEC
+        return sum(map(_cpu_sec, processes)) - before < _REST_SHARE * _REST_SEC
 
-    rig.wait(are_idle, f"{_NODE} has read its units")
+    rig.wait(are_idle, "the leader has read its units")
 
 
-def _cpu_sec(rig: Rig, pid: int) -> float:
+def _cpu_sec(process: Path) -> float:
     """Return the processor time of a process: fields 14 and 15 of proc_pid_stat(5)."""
-    fields = _read(rig, pid, "stat").rpartition(")")[2].split()
+    fields = (process / "stat").read_text(encoding="utf-8").rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def _memory_kb(rig: Rig, pid: int) -> int:
-    lines = _read(rig, pid, "status").splitlines()
+def _memory_kb(process: Path) -> int:
+    lines = (process / "status").read_text(encoding="utf-8").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
 
 
-def _read(rig: Rig, pid: int, name: str) -> str:
-    """Read a file of a process, by its number on the node."""
-    return Path(f"/proc/{rig.lab.pid(_NODE)}/root/proc/{pid}/{name}").read_text(encoding="utf-8")
-
-
-def _reloads(rig: Rig) -> int:
-    said = rig.run(_NODE, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
+def _reloads(rig: Rig, node: str) -> int:
+    said = rig.run(node, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
     return sum(line.startswith("Reloading") for line in said.splitlines())
