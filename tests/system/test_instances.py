@@ -25,6 +25,28 @@ def test_the_ends_of_an_instance_start_what_they_name(cluster: Cluster) -> None:
         assert "OnSuccess= means nothing" not in cluster.journal("node2", "-u", "synod.service")
 
 
+@pytest.mark.parametrize("instances", ["1", "all"])
+def test_a_restart_counts_as_its_stop_has_gone(cluster: Cluster, instances: str) -> None:
+    """Across nodes as on the unit's own, where the same keys are in [Unit]; only a signal shows "failed"."""
+    keys = "OnFailure=bad{0}.service\nOnSuccess=good{0}.service\n".format
+    shaky = f"[Unit]\n{keys('-here')}[X-Synod]\nInstances={instances}\nNodes=node2\n{keys('')}{SERVICE}"
+    shaky += "ExecStop=/bin/sh -c 'sleep 0.3; rm /run/clean-end'\n"
+    named = dict.fromkeys(("bad.service", "good.service"), f"[X-Synod]\nNodes=node1\n{SERVICE}")
+    here = dict.fromkeys(("bad-here.service", "good-here.service"), SERVICE)
+    with cluster.units({"shaky.service": shaky, **named, **here}):
+        cluster.ok("node2", "systemctl", "start", "shaky.service")
+        for name, other in ("bad", "good"), ("good", "bad"):
+            cluster.ok("node2", "systemctl", "restart", "shaky.service")
+            cluster.wait(lambda name=name: cluster.active(f"{name}.service") == ["node1"], f"{name} runs")
+            assert cluster.active(f"{name}-here.service") == ["node2"]
+            assert cluster.active(f"{other}-here.service") == cluster.active(f"{other}.service") == []
+            stopped = cluster.last("node2", "shaky.service", STOPPED)
+            assert stopped < cluster.last("node1", f"{name}.service", STARTED)
+            cluster.ok("node1", "systemctl", "stop", f"{name}.service")
+            cluster.ok("node2", "systemctl", "stop", f"{name}-here.service")
+            cluster.ok("node2", "touch", "/run/clean-end")
+
+
 def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 0.7\n"
     part = f"[X-Synod]\nNodes=node2\nPartOf=each.service\nAfter=each.service\n{SERVICE}"

@@ -55,6 +55,7 @@ def local_unit(state: UnitState) -> LocalUnit:
         was_skipped=is_down and not state.condition_result,
         has_worked=state.has_worked,
         jobs_done=state.jobs_done,
+        was_unclean=state.was_unclean,
     )
 
 

@@ -15,6 +15,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import Desk
 from synod.engine.effects import Reply
+from synod.engine.ends import Ends
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
 from synod.engine.memos import Memos
 from synod.engine.proposals import Proposals
@@ -35,7 +36,7 @@ class Holds:
 
     def __init__(
         self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals,
-        memos: Memos, restarts: Restarts,
+        memos: Memos, restarts: Restarts, ends: Ends,
     ) -> None:  # fmt: skip
         self._desk = desk
         self._barriers = barriers
@@ -44,6 +45,7 @@ class Holds:
         self._proposals = proposals
         self._memos = memos
         self._restarts = restarts
+        self._ends = ends
         said = (name for name, memo in memos.kept.items() if memo.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
@@ -114,7 +116,8 @@ class Holds:
             self._asking[client] = (unit, Usec(self._desk.now + COMMIT_USEC))
             self._commit(unit, self._desk.row(unit).revision, self._answered(client, unit))
         else:
-            self._tell_interruption(request)
+            if request.is_restart or self._judge.is_stopped_by_a_dependency(unit):
+                self._ends.expect(unit)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
@@ -129,18 +132,6 @@ class Holds:
         grant, spec = self._desk.grant(unit), self._desk.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_told:
             told = Interruption(unit=unit, node=self._desk.me, epoch=grant.epoch, has_failed=True)
-            self._proposals.put(told, lambda _: None)
-
-    def _tell_interruption(self, request: ReleaseHold) -> None:
-        """Let the log know of an end that is none, if it matters to others (OnFailure=, OnSuccess=)."""
-        unit, spec = request.unit, self._desk.spec(request.unit)
-        grant = self._desk.grant(unit)
-        if grant is None or spec is None or not (spec.on_failure or spec.on_success):
-            return
-        if request.is_restart or self._judge.is_stopped_by_a_dependency(unit):
-            told = Interruption(
-                unit=unit, node=self._desk.me, epoch=grant.epoch, has_failed=request.has_failed
-            )
             self._proposals.put(told, lambda _: None)
 
     def _is_said_here(self, unit: UnitName) -> bool:

@@ -325,12 +325,13 @@ class Node:
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 parts.mirrors.look(provider)
         if self.desk.is_settled:
+            for unit in touched:
+                parts.ends.look(unit)  # while the keeper has the grant under which it has run
             for unit in around:
                 parts.keeper.look(unit)
                 parts.patience.look(unit)
             for unit in touched:
                 parts.drift.look(unit)
-                parts.ends.look(unit)
                 parts.resets.look(unit)
                 parts.reporter.recheck(unit)
                 if parts.keeper.everywhere.has_seen_to(unit):

@@ -80,14 +80,15 @@ class Parts:
             desk, Exports(desk, self.readiness, self.barriers), self.barriers, self.judge, self.proposals,
             self.strays, Turns(desk, self.proposals), gates, kept,
         )  # fmt: skip
-        self.ends: Final = Ends(desk, self.proposals)
+        self.ends: Final = Ends(desk, self.proposals, kept)
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(
             desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept
         )
         self.holds: Final = Holds(
-            desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts
-        )
+            desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts,
+            self.ends,
+        )  # fmt: skip
         self.orders: Final = Orders(desk, self.readiness)
         self.farewell: Final = Farewell(
             desk, self.proposals, log.hand_over, lambda: desk.me in ledger.electors,

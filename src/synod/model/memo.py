@@ -21,7 +21,8 @@ class Memo:
     revision: int = 0
     """Of the last word that was carried out (Instances=all); 0 when none was since the boot. Of a bound
     target: the epoch of the provider that it stands for. Of a gate: the entry of its wish, 0 when it needed
-    none; until that is said, the least entry that it can get.
+    none; until that is said, the least entry that it can get. Of a hold: the epoch of the run whose end the
+    log is still to be told of.
     """
     cause: UnitName | None = None
     """The unit with which it went down, and is to come back."""

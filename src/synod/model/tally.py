@@ -26,6 +26,8 @@ class Tally:
     has_worked: bool = False
     """The same, and the job was a start that went well."""
     jobs_done: int = 0
+    was_unclean: bool = False
+    """Whether it was left failed when it went down last: in a restart only a signal shows that."""
 
     def read(self, active: str) -> None:
         """Take the ActiveState that was read; a signal may be newer."""
@@ -41,6 +43,8 @@ class Tally:
         self.has_begun = (self.has_begun or is_up) and not is_restarting
         self.has_risen = self.has_risen or (is_up and not self.is_alive)
         self.has_sunk = self.has_sunk or active == "deactivating"
+        if self.is_alive and active in DOWN_STATES:
+            self.was_unclean = active == "failed"
         self.is_alive = active not in DOWN_STATES and not is_restarting
 
     def job_removed(self, result: str) -> None:

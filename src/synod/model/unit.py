@@ -44,6 +44,8 @@ class LocalUnit:
     """Whether its last start went well; that of a oneshot does without it ever being active."""
     jobs_done: int = 0
     """Grows with each job that ends well, where news may skip states: a restart may be too fast for it."""
+    was_unclean: bool = False
+    """Whether the run before this one ended in a failure, of a unit that is not down."""
 
     @property
     def is_unclear(self) -> bool:

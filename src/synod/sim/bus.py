@@ -203,11 +203,13 @@ class Bus:
         return self._note(known) if is_news else None
 
     def _note(self, known: LocalUnit) -> LocalUnit:
-        """Return a unit as it is told, with the count of its jobs: that alone is no news."""
+        """Return a unit as it is told, with what has happened to it before: that alone is no news."""
         self._told[known.unit] = known
         self._put_off.pop(known.unit, None)
-        done = self._tally(known.unit).jobs_done if known.active != "inactive" else 0
-        return replace(known, jobs_done=done) if done else known
+        tally = self._tally(known.unit)
+        if known.active == "inactive" or not (tally.jobs_done or tally.was_unclean):
+            return known
+        return replace(known, jobs_done=tally.jobs_done, was_unclean=tally.was_unclean)
 
     def read(self, unit: UnitName) -> None:
         """Read a unit; what is news is heard of."""

@@ -75,6 +75,8 @@ class UnitState:
 
     jobs_done: int = field(default=0, compare=False)
     """How many jobs of it have ended well while it was watched; that alone is no news."""
+    was_unclean: bool = field(default=False, compare=False)
+    """Whether it was left failed when it went down last, of a watched unit that is not inactive."""
     has_worked: bool = False
     """Whether the last start went well, of a watched unit that is inactive; see watches.py."""
 

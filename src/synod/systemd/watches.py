@@ -196,8 +196,10 @@ class Watches:
         tally.read(state.active_state)
         if state.active_state == "inactive":
             state = replace(state, condition_result=tally.has_run, has_worked=tally.has_worked)
-        elif tally.jobs_done:  # the job that a state shows is not among them, if it has ended since
-            state = replace(state, jobs_done=done_before if state.job_id else tally.jobs_done)
+        elif tally.jobs_done or tally.was_unclean:
+            # The job that a state shows is not among those that are done, if it has ended since.
+            done = done_before if state.job_id else tally.jobs_done
+            state = replace(state, jobs_done=done, was_unclean=tally.was_unclean)
         if state.unit and state.unit != watch.unit:
             self._follow(watch.unit, unit_path(state.unit))
         if state != watch.last or not watch.is_told:

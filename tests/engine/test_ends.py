@@ -1,0 +1,100 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""OnFailure= and OnSuccess= of a unit that keeps its grant: they follow its end, and go by how that went."""
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
+
+from synod.sim.world import World
+
+CAUSES = pytest.mark.parametrize(("node", "verb", "name"), [("a", "restart", "web"), ("b", "stop", "db")])
+
+
+def watched(instances: int | None = 1, *, is_unclean: bool = False, stop_usec: int = 2 * SEC) -> World:
+    """Return a cluster in which web on a requires db on b, and two commands on c follow its ends."""
+    keys = {"on_failure": "alarm", "on_success": "cheer", "requires": "db", "after": "db"}
+    web = on("web", "a", instances=instances, **keys)
+    world = cluster(on("db", "b"), web, on("alarm", "c"), on("cheer", "c"), on("front", "c", requires="web"))
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "web")
+    world.run(SEC)
+    behave(world, "web", is_unclean=is_unclean, stop_usec=stop_usec)
+    for name in ("alarm", "cheer"):
+        behave(world, name, is_brief=True)
+    return world
+
+
+def runs(world: World) -> tuple[int, int]:
+    """Return how often OnFailure= and OnSuccess= have run."""
+    return world["c"].services.runs(u("alarm")), world["c"].services.runs(u("cheer"))
+
+
+@CAUSES
+@pytest.mark.parametrize("is_unclean", [False, True])
+@pytest.mark.parametrize("instances", [1, None])
+def test_they_follow_it(instances: int | None, is_unclean: bool, node: str, verb: str, name: str) -> None:
+    world = watched(instances, is_unclean=is_unclean)
+    world.systemctl(node, verb, u(name))
+    world.run(1500 * MSEC)
+    assert runs(world) == (0, 0), "it is still stopping"
+    world.run(3 * SEC)
+    assert runs(world) == (is_unclean, not is_unclean)
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_each_restart_counts_for_itself_however_late_the_news(instances: int | None) -> None:
+    world = watched(instances, stop_usec=MSEC)
+    world["a"].news_usec = 300 * MSEC
+    for is_unclean, expected in (True, (1, 0)), (False, (1, 1)), (True, (2, 1)):
+        behave(world, "web", is_unclean=is_unclean)
+        systemctl(world, "a", "restart", "web")
+        world.run(2 * SEC)
+        assert runs(world) == expected
+
+
+def test_a_restart_that_is_cancelled_in_time_is_no_end() -> None:
+    world = watched()
+    systemctl(world, "c", "start", "front")
+    behave(world, "front", stop_usec=SEC)
+    world.systemctl("a", "restart", u("web"))
+    world.run(300 * MSEC)
+    systemctl(world, "a", "cancel", "web")
+    world.run(5 * SEC)
+    world["a"].kill_agent()
+    world.run(5 * SEC)
+    assert (world["a"].services.runs(u("web")), runs(world)) == (1, (0, 0))
+
+
+def test_a_restart_that_becomes_a_stop_is_one_end() -> None:
+    world = watched()
+    behave(world, "web", linger_usec=SEC)  # its grant is given back long after its end
+    world.systemctl("a", "restart", u("web"))
+    world.run(500 * MSEC)
+    systemctl(world, "a", "stop", "web")
+    world.run(3 * SEC)
+    assert (where(world, "web"), runs(world)) == ("", (0, 1))
+
+
+@CAUSES
+@pytest.mark.parametrize("stop_usec", [600 * MSEC, 4 * SEC])
+def test_the_next_agent_tells_of_it_once(stop_usec: int, node: str, verb: str, name: str) -> None:
+    """The end comes while there is none, or after it has begun."""
+    world = watched(stop_usec=stop_usec)
+    world.systemctl(node, verb, u(name))
+    world.run(550 * MSEC)
+    for _ in range(2):
+        world["a"].kill_agent()
+        world.run(6 * SEC)
+        assert runs(world) == (0, 1)
+
+
+def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:
+    """Its streams are gone by then: what is on its way may arrive, and count twice."""
+    world = watched(stop_usec=1300 * MSEC)
+    world.systemctl("a", "restart", u("web"))
+    world.run(200 * MSEC)
+    world.network.isolate(lambda name: name == "a", tuple(world.machines))
+    world.run(1200 * MSEC)
+    world["a"].kill_agent()
+    world.network.heal_all()
+    world.run(6 * SEC)
+    assert runs(world) == (0, 1)
