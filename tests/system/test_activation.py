@@ -177,10 +177,11 @@ def test_an_automatic_restart_waits_for_what_it_comes_after(cluster: Cluster) ->
     with cluster.units(units):
         cluster.ok("node3", "systemctl", "start", "head.service")
         before = cluster.invocation("node1", "head.service")
+        starts = len(cluster.moments("node2", "part.service", STARTED))
         cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "head.service")
         cluster.wait(lambda: cluster.invocation("node1", "head.service") not in ("", before)
                      and cluster.active("head.service") == ["node1"], "it is back")  # fmt: skip
-        assert len(cluster.moments("node2", "part.service", STARTED)) == 2
+        assert len(cluster.moments("node2", "part.service", STARTED)) == starts + 1
         begun = cluster.last("node1", "head.service", STARTED)
         assert cluster.last("node2", "part.service", STARTED) < begun
 

@@ -220,6 +220,7 @@ def test_a_command_that_ended_while_there_was_no_agent_is_not_run_again(cluster:
         cluster.ok("node2", "systemctl", "start", "synod.service")
         cluster.wait(lambda: cluster.active("user.service") == ["node1"], "what requires it starts")
         assert cluster.ok("node2", "cat", "/run/once").split() == ["ran"]
+        cluster.ok("node2", "rm", "/run/once")
 
 
 def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(cluster: Cluster) -> None:
