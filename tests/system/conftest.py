@@ -13,6 +13,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -41,6 +42,15 @@ STOPPED = "9d1aaa27d60140bd96365438aad20286"
 
 ASK_SEC: Final = 10.0
 
+REMOVE: Final = """set -e
+for name; do
+    case $name in *@.*) ;; *) systemctl stop -- "$name" || true;; esac
+    rm -rf "/etc/systemd/system/$name" "/etc/systemd/system/$name.d"
+done
+systemctl daemon-reload
+systemctl reset-failed || true
+"""
+
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -59,6 +69,12 @@ def deb() -> Path:
     found = sorted((ROOT / "build").glob("synod_*_all.deb"))
     assert len(found) == 1, "run: make deb"
     return found[0]
+
+
+def at_once(deed: Callable[[str], object], nodes: tuple[str, ...]) -> None:
+    """Do something on all of these nodes side by side: each takes 0.2 s for a daemon-reload."""
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(deed, nodes))
 
 
 @dataclass
@@ -143,10 +159,13 @@ class Cluster:
 
     def place(self, units: Mapping[str, str], nodes: tuple[str, ...] = NODES) -> None:
         """Write unit files, reload, and wait until the annotated ones are reported by all these nodes."""
-        for node in nodes:
+
+        def place_on(node: str) -> None:
             for name, text in units.items():
                 self.lab.write(node, f"/etc/systemd/system/{name}", text)
             self.ok(node, "systemctl", "daemon-reload")
+
+        at_once(place_on, nodes)
         annotated = [name for name, text in units.items() if "[X-Synod]" in text and "@." not in name]
         self.wait(
             lambda: all(self.is_reported(name, nodes) for name in annotated), f"reports of {annotated}"
@@ -164,17 +183,15 @@ class Cluster:
             yield
         finally:
             self.mend()
-            for name in [name for name in units if name in self.rows()]:
-                self.ok("node3", "synodctl", "stop", "--wait", name)
-            for node in nodes:
-                for name in units:
-                    if "@." not in name:
-                        self.run(node, "systemctl", "stop", name)
-                    self.ok(
-                        node, "rm", "-rf", f"/etc/systemd/system/{name}", f"/etc/systemd/system/{name}.d"
-                    )
-                self.ok(node, "systemctl", "daemon-reload")
-                self.run(node, "systemctl", "reset-failed")
+            rows = self.rows()
+            for name in [name for name in units if name in rows]:
+                self.stop(name)
+            at_once(lambda node: self.ok(node, "sh", "-c", REMOVE, "sh", *units), nodes)
+
+    def stop(self, unit: str) -> None:
+        """Do what ``synodctl stop --wait`` does, without its start of Python."""
+        status, _ = self.ask("node3", "stop", timeout=60, unit=unit, wait=True)
+        assert status == 0, f"stop of {unit}: {status}\n{self.autopsy()}"
 
     @contextlib.contextmanager
     def drop_in(self, node: str, unit: str, text: str) -> Iterator[None]:
@@ -199,11 +216,11 @@ class Cluster:
 
     # What the cluster says: over the agent's socket, since a test asks much more often than a user
 
-    def ask(self, node: str, method: str, /, **params: object) -> tuple[int, Any]:
+    def ask(self, node: str, method: str, /, *, timeout: float = ASK_SEC, **params: object) -> tuple[int, Any]:
         """Ask the agent of a node as synodctl does; exit status 7 when there is none."""
         path = f"/proc/{self.lab.pid(node)}/root/run/synod/agent.sock"
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(ASK_SEC)
+            connection.settimeout(timeout)
             try:
                 connection.connect(path)
                 connection.sendall(json.dumps({"method": method, "params": params}).encode() + b"\n")
@@ -400,7 +417,7 @@ def cluster(booted: Cluster) -> Cluster:
     for unit in ("web.service", "db.service"):
         row = booted.show(unit)  # one that is told to stop may be in the middle of its start
         if row["desired"] != "stopped" or row["placed_on"] or booted.active(unit):
-            booted.ok("node3", "synodctl", "stop", "--wait", unit)
+            booted.stop(unit)
     return booted
 
 
