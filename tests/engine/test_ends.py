@@ -1,9 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """OnFailure= and OnSuccess= of a unit that keeps its grant: they follow its end, and go by how that went."""
 
+from typing import Any
+
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
+from synod.engine import ends
+from synod.model.command import Interruption
 from synod.sim.world import World
 
 CAUSES = pytest.mark.parametrize(("node", "verb", "name"), [("a", "restart", "web"), ("b", "stop", "db")])
@@ -41,14 +45,31 @@ def test_they_follow_it(instances: int | None, is_unclean: bool, node: str, verb
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_each_restart_counts_for_itself_however_late_the_news(instances: int | None) -> None:
-    world = watched(instances, stop_usec=MSEC)
-    world["a"].news_usec = 300 * MSEC
+@pytest.mark.parametrize("start_usec", [1, 10 * SEC])
+def test_each_restart_counts_though_it_is_never_seen_down(start_usec: int, instances: int | None) -> None:
+    world = watched(instances, stop_usec=1)
+    behave(world, "web", start_usec=start_usec)
     for is_unclean, expected in (True, (1, 0)), (False, (1, 1)), (True, (2, 1)):
         behave(world, "web", is_unclean=is_unclean)
-        systemctl(world, "a", "restart", "web")
+        restart = world.systemctl("a", "restart", u("web"))
         world.run(2 * SEC)
         assert runs(world) == expected
+        world.wait(restart)
+        world.run(SEC)
+
+
+def test_the_log_gets_one_entry_for_one_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, told = watched(stop_usec=MSEC), list[Interruption]()
+
+    def note(**fields: Any) -> Interruption:
+        told.append(Interruption(**fields))
+        return told[-1]
+
+    monkeypatch.setattr(ends, "Interruption", note)
+    behave(world, "web", start_usec=MSEC)
+    systemctl(world, "a", "restart", "web")
+    world.run(SEC)
+    assert len(told) == 1
 
 
 def test_a_restart_that_is_cancelled_in_time_is_no_end() -> None:
@@ -85,6 +106,16 @@ def test_the_next_agent_tells_of_it_once(stop_usec: int, node: str, verb: str, n
         world["a"].kill_agent()
         world.run(6 * SEC)
         assert runs(world) == (0, 1)
+
+
+def test_the_next_agent_reads_the_unit_first() -> None:
+    world = watched(stop_usec=6 * SEC)
+    world.systemctl("a", "restart", u("web"))
+    world.run(500 * MSEC)
+    world["a"].files.reading_usec = 3 * SEC  # it knows the log before its units
+    world["a"].kill_agent()
+    world.run(5 * SEC)
+    assert runs(world) == (0, 0)
 
 
 def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:

@@ -201,6 +201,19 @@ def test_a_gate_that_never_asks_does_not_hold_up_the_stop(monkeypatch: pytest.Mo
     assert where(world, "web") == ""
 
 
+def test_nor_does_it_hold_up_what_the_end_of_the_lease_stops() -> None:
+    world = cluster(on("web", "c"), on("front", "b", requires="web", after="web"))
+    systemctl(world, "b", "start", "front")
+    behave(world, "front", stop_usec=10 * SEC)
+    say(world, ("stop", 100 * MSEC))
+    cut_off(world)
+    world.run(1400 * MSEC)
+    say(world, ("start", 10 * MSEC))
+    premise(where(world, "web") == "c", "the start has replaced the stop")
+    world.run(SEC)
+    assert where(world, "web") == ""
+
+
 def test_a_stop_that_a_word_from_elsewhere_overtakes_is_no_end() -> None:
     """Seed 38211: the unit counted as finished, and what required it went on without it."""
     world = cluster(on("web", "c"), on("front", "b", requires="web", after="web"))

@@ -2,9 +2,12 @@
 """What an exclusive unit requires has no mirror: its gate waits for it, and the barrier stops the unit."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StopUnits
+from synod.base.ids import NodeName
+from synod.engine.events import Received
+from synod.engine.messages import Order
+from synod.engine.requests import RestartUnits, StopUnits
 from synod.model.command import Desired
 from synod.model.unit import mirror_of
 from synod.sim.definitions import UP
@@ -61,6 +64,24 @@ def test_a_restart_starts_a_provider_that_has_failed(instances: int | None) -> N
     world = bereft(instances)
     assert systemctl(world, "c", "restart", "web").status == 0
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
+
+
+def test_so_does_one_by_synodctl() -> None:
+    world = bereft()
+    assert synodctl(world, "a", RestartUnits(unit=u("web"))).status == 0
+    assert (where(world, "db"), where(world, "web")) == ("b", "c")
+
+
+def test_but_not_when_a_stop_has_overtaken_its_order() -> None:
+    world = bereft()
+    world.synodctl("b", StopUnits(unit=u("web"), is_waiting=False))
+    world.run_until(lambda: not node_of(world, "c").desk.row(u("web")).is_wanted, "the stop is known")
+    world.run(MSEC)
+    agent = world["c"].agent
+    assert agent is not None
+    agent.step(Received(peer=NodeName("a"), message=Order(order=1, unit=u("web"), verb="restart")))
+    world.run(10 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "")
 
 
 @pytest.mark.parametrize("instances", [1, None])

@@ -216,7 +216,7 @@ class Cluster:
 
     # What the cluster says: over the agent's socket, since a test asks much more often than a user
 
-    def ask(self, node: str, method: str, /, *, timeout: float = ASK_SEC, **params: object) -> tuple[int, Any]:
+    def ask(self, node: str, method: str, /, timeout: float = ASK_SEC, **params: object) -> tuple[int, Any]:
         """Ask the agent of a node as synodctl does; exit status 7 when there is none."""
         path = f"/proc/{self.lab.pid(node)}/root/run/synod/agent.sock"
         with socket.socket(socket.AF_UNIX) as connection:

@@ -96,7 +96,7 @@ def _has_ended(last: LocalUnit, seen: LocalUnit) -> bool:
 
 def _was_failure(seen: LocalUnit) -> bool:
     """Whether the run that has just ended has failed; the next one may have begun."""
-    return seen.has_failed or (seen.was_unclean and not _rests(seen))
+    return seen.has_failed or seen.was_unclean
 
 
 def _rests(unit: LocalUnit) -> bool:

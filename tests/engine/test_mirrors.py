@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The life of a mirror: it is there for who runs here, stays for a while, and is no word of a provider."""
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
+
+from synod.engine.mirrors import LINGER_USEC
+from synod.model.unit import bound_of, mirror_of
+from synod.sim.definitions import UP
+from synod.sim.surroundings import Waiter
+from synod.sim.world import World
+
+
+def running(key: str) -> World:
+    """Return a cluster in which web runs on c, and names db on b by a key."""
+    world = cluster(on("db", "b"), on("web", "c", after="db", **{key: "db"}))
+    for node, name in ("b", "db"), ("c", "web"):
+        systemctl(world, node, "start", name)
+    world.run(SEC)
+    return world
+
+
+def targets(world: World) -> tuple[bool, bool]:
+    """Return whether the mirror of db is up on c, and its bound target."""
+    show = world["c"].services.show
+    return show(mirror_of(u("db"))).is_up, show(bound_of(u("db"))).is_up
+
+
+@pytest.mark.parametrize(("key", "up"), [("wants", (True, False)), ("binds_to", (True, True))])
+def test_it_lingers_when_nobody_needs_it(key: str, up: tuple[bool, bool]) -> None:
+    """Safety rule 5.7."""
+    world = running(key)
+    systemctl(world, "c", "stop", "web")
+    world.run(LINGER_USEC - SEC)
+    assert targets(world) == up
+    world.run(2 * SEC)
+    assert (targets(world), where(world, "db")) == ((False, False), "b")
+
+
+def test_one_that_lingers_ends_with_its_provider() -> None:
+    world = running("wants")
+    systemctl(world, "c", "stop", "web")
+    world.run(SEC)
+    systemctl(world, "b", "stop", "db")
+    assert targets(world) == (False, False)
+
+
+def test_it_comes_for_what_has_started_without_its_provider() -> None:
+    world = cluster(on("db", "b"), on("web", "c", wants="db", after="db"))
+    behave(world, "db", failures=1)
+    systemctl(world, "c", "start", "web")
+    assert (where(world, "web"), targets(world)) == ("c", (False, False))
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    assert targets(world) == (True, False)
+
+
+def test_what_only_stops_with_a_provider_has_them_too() -> None:
+    world = running("stop_propagated_from")
+    assert targets(world) == (True, True)
+    assert UP + u("db") in world["c"].run
+
+
+def test_an_await_that_is_later_than_its_gate_does_not_repeat_a_failed_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    world = cluster(on("db", "b"), on("web", "c", wants="db", after="db"))
+    world.run(3 * SEC)
+    behave(world, "db", failures=2, start_usec=MSEC)
+    ask = world["c"].ask
+
+    def ask_late(waiter: Waiter) -> None:
+        world.clock.after(80 * MSEC if waiter.verb == "want" else 0, lambda: ask(waiter))
+
+    monkeypatch.setattr(world["c"], "ask", ask_late)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    assert world["b"].services.runs(u("db")) == 1
