@@ -12,13 +12,14 @@ import pytest
 from scenario import MSEC, SEC
 
 from conformance.judge import Outcome, difference, read
-from conformance.matrix import RULES, SLOW_SEC, Cell, Rule, cells
+from conformance.matrix import RULES, SLOW_SEC, STOP_SEC, Cell, Rule, cells
 from conformance.reasons import intended
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
 from synod.model.spec import UnitSpec
+from synod.model.unit import DOWN_JOBS
 from synod.sim.definitions import Behaviour
 from synod.sim.machine import Machine
 from synod.sim.world import Call, World
@@ -39,10 +40,11 @@ def spec_of(cell: Cell, role: str, free: tuple[str, ...]) -> UnitSpec:
 
 def behaviour(cell: Cell, role: str) -> Behaviour:
     is_db, event = role == "db", cell.event.name
-    return Behaviour(
+    known = Behaviour(
         failures=1000 if is_db and event == "start failure" else 0,
         restart_usec=200 * MSEC if is_db and event == "crash, Restart=" else None,
     )
+    return replace(known, is_unclean=True, stop_usec=STOP_SEC * SEC) if cell.event.is_unclean else known
 
 
 class Theatre:
@@ -71,6 +73,8 @@ class Theatre:
             # As the journal: after a failure a restart is no stop any more.
             if what is not None and (what != "down" or was_told != ["failed"]):
                 self.told.append((unit, what))
+            if (old, new) == ("deactivating", "failed") and machine.services.job_of(unit) in DOWN_JOBS:
+                self.told.append((unit, "down"))  # the end of its job
             inner(unit, old, new)
 
         machine.moved = moved  # type: ignore[method-assign]

@@ -26,7 +26,7 @@ RULES = (
 MORE = (
     ("BindsTo=", "crash"), ("Requires=", "crash"), ("OnFailure=", "crash"),
     ("OnFailure=", "crash, Restart="), ("group", "crash, Restart="), ("PropagatesReloadTo=", "reload"),
-    ("Requisite=", "start"),
+    ("Requisite=", "start"), ("OnSuccess=", "unclean restart"), ("Requires=", "unclean restart"),
 )  # fmt: skip
 
 

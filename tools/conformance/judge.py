@@ -37,12 +37,13 @@ def difference(rule: Rule, alone: Outcome, across: Outcome) -> str:
 
 
 def _told(rule: Rule, outcome: Outcome) -> list[list[str]]:
-    """Return what happened to each unit, and to each pair that is ordered.
+    """Return what happened to each unit, to each pair that is ordered, and first to one that is caused.
 
     How often a start failed in a row does not count: one node has start limits, a cluster FailureLimit=.
     """
     groups = [(role,) for role in outcome.states] + list(rule.ordered)
     told = [[line for line in outcome.history if line.split()[0] in group] for group in groups]
+    told += [[line for line in outcome.history if line.split()[0] in pair][:1] for pair in rule.caused]
     return [[line for line, _ in itertools.groupby(lines)] for lines in told]
 
 

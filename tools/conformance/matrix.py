@@ -14,6 +14,8 @@ SLOW_SEC: Final = 6
 """How long a slow start takes: that of db while a job times out, every one when a job is cancelled."""
 TIMEOUT_SEC: Final = 3
 """Long enough for any start that waits for nothing, also on a busy machine."""
+STOP_SEC: Final = 1
+"""How long an unclean stop takes: what does not wait for it is over sooner."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,10 +41,18 @@ class Rule:
     @property
     def ordered(self) -> tuple[tuple[str, str], ...]:
         """Pairs of which systemd says whose job comes first; of the others it is chance."""
+        return self._pairs("After", "Before")
+
+    @property
+    def caused(self) -> tuple[tuple[str, str], ...]:
+        """Pairs of which the end of one starts the other: that much of their order is no chance."""
+        return self._pairs("OnFailure", "OnSuccess")
+
+    def _pairs(self, *keys: str) -> tuple[tuple[str, str], ...]:
         return tuple(
             (role, other)
             for role, values in self.keys.items()
-            for key in ("After", "Before")
+            for key in keys
             for other in values.get(key, "").split()
         )
 
@@ -91,6 +101,8 @@ class Event:
     role: str = ""
     """Empty: what the rule starts, of which nothing runs beforehand."""
     kinds: tuple[str, ...] = ("notify", "oneshot", "target")
+    is_unclean: bool = False
+    """Whether every stop takes STOP_SEC, and leaves its unit failed."""
 
 
 _PROCESS: Final = ("notify",)
@@ -106,6 +118,8 @@ EVENTS: Final = (
     Event(name="kill", verb="kill", role="web", kinds=_PROCESS),
     Event(name="job timeout", verb="start", kinds=_START),
     Event(name="cancel", verb="cancel", kinds=_START),
+    Event(name="unclean stop", verb="stop", role="db", kinds=_PROCESS, is_unclean=True),
+    Event(name="unclean restart", verb="restart", role="db", kinds=_PROCESS, is_unclean=True),
 )
 
 
@@ -163,6 +177,8 @@ class Cell:
                  f"ExecStart=/bin/sh -c '{'exit 1' if is_failing else command}'"]  # fmt: skip
         if is_db and self.event.name == "crash, Restart=":
             lines += ["Restart=on-failure", "RestartSec=200ms"]
+        if self.event.is_unclean:
+            lines.append(f"ExecStop=/bin/sh -c 'sleep {STOP_SEC}; exit 1'")
         return lines
 
 

@@ -11,8 +11,10 @@ STRICT: Final = "nothing starts before what it requires is up; on one node that 
 _INTENDED: Final = {
     ("StopPropagatedFrom=", "restart"): COMES_BACK,
     ("StopPropagatedFrom=", "crash, Restart="): COMES_BACK,
+    ("StopPropagatedFrom=", "unclean restart"): COMES_BACK,
     ("PropagatesStopTo=", "restart"): COMES_BACK,
     ("PropagatesStopTo=", "crash, Restart="): COMES_BACK,
+    ("PropagatesStopTo=", "unclean restart"): COMES_BACK,
     ("Requires= alone", "start failure"): STRICT,
     ("Requires= alone", "job timeout"): STRICT,
     ("Requires= alone", "cancel"): STRICT,
