@@ -14,8 +14,8 @@ from typing import Final
 
 from synod.lab import process
 
-_IMAGE_BYTES: Final = 384 << 20
-"""Sparse; etcd takes 128 MB before the first entry."""
+_IMAGE_BYTES: Final = 1 << 30
+"""Sparse; etcd takes 128 MB before the first entry, and 350 MB after 100 runs."""
 _FILL_BYTES: Final = 1 << 20
 _BLOCK_BYTES: Final = 4096
 _COMMAND_SEC: Final = 30.0

@@ -91,4 +91,4 @@ def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) ->
     elif was_up and not row.is_seen_up and observation.is_stopped:
         wishes.stopped_along(row)
     if row.is_seen_gone and not was_gone:
-        wishes.took_along(row)  # nobody but an administrator starts it again
+        wishes.took_along(row, was_up=was_up)  # nobody but an administrator starts it again

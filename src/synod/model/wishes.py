@@ -133,18 +133,29 @@ class Wishes:
             return
         self._loosen(row)
         if row.failure is not None:
-            self.took_along(row)
+            self.took_along(row, was_up=row.has_been_up)
 
     def stopped_along(self, row: Row) -> None:
         """Hold what goes down with a unit that is stopped."""
         self._hold(self._companions([row.unit]), row)
 
-    def took_along(self, row: Row) -> None:
-        """Hold what goes down with a unit that has failed, and that nobody but an administrator starts."""
-        bound, companions = self._edges.bound_by, self._edges.stopped_with
-        falling = bound.get(row.unit, {})
-        first = [name for name in falling if name in companions.get(row.unit, {})]
-        self._hold((*first, *self._companions(falling)), row)
+    def took_along(self, row: Row, *, was_up: bool) -> None:
+        """Hold what goes down with a unit that has failed, and that nobody but an administrator starts.
+
+        A failure is no job: unlike a stop it reaches only what runs, and nothing by way of what does not.
+        """
+        first, running = list[UnitName](), list[UnitName]()
+        for name in self._edges.bound_by.get(row.unit, ()):
+            other = self._rows.get(name, Row(unit=name))
+            is_exclusive = other.spec is not None and other.spec.is_exclusive
+            # That a unit is up the log hears late: beside a provider that was up, it may be.
+            if is_exclusive and not (other.is_wanted and (other.has_been_up or was_up)):
+                continue
+            if name in self._edges.stopped_with.get(row.unit, {}):
+                first.append(name)
+            if is_exclusive or other.is_seen_alive:  # else the news of its stop have held its companions
+                running.append(name)
+        self._hold((*first, *self._companions(running)), row)
 
     def settle(self) -> None:
         """Stop what nobody needs any more, and start what is upheld."""

@@ -1,0 +1,61 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Two keys together; the matrix has one at a time. What is expected is what systemd 257 does on one node."""
+
+import pytest
+from scenario import SEC, behave, cluster, on, systemctl, u, where
+
+from synod.sim.world import World
+
+
+def chain(key: str, instances: int | None) -> World:
+    """Return a cluster in which app is part of web, which falls with db by a key."""
+    web = on("web", "b", after="db", instances=instances, **{key: "db"})
+    world = cluster(on("db", "a", failure_limit=0), web, on("app", "c", part_of="web"))
+    world.run(3 * SEC)
+    return world
+
+
+@pytest.mark.parametrize("key", ["binds_to", "stop_propagated_from"])
+@pytest.mark.parametrize(("verbs", "place"), [("", "c"), ("start stop", "c"), ("start", "")])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_crash_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs: str, place: str) -> None:
+    world = chain(key, instances)
+    systemctl(world, "a", "start", "db")
+    for verb in verbs.split():
+        systemctl(world, "b", verb, "web")
+        world.run(SEC)
+    systemctl(world, "c", "start", "app")
+    world.run(SEC)
+    world["a"].services.crash(u("db"))
+    world.run(3 * SEC)
+    assert (where(world, "app"), world["c"].services.runs(u("app"))) == (place, 1)
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_start_that_fails_with_its_provider_stops_no_part(instances: int | None) -> None:
+    world = chain("binds_to", instances)
+    systemctl(world, "c", "start", "app")
+    behave(world, "db", failures=1)
+    assert systemctl(world, "b", "start", "web").status == 1
+    world.run(3 * SEC)
+    assert (where(world, "app"), world["c"].services.runs(u("app"))) == ("c", 1)
+
+
+def test_what_is_part_of_an_instance_stays_down_though_the_log_hears_of_that_first() -> None:
+    world = chain("binds_to", None)
+    for node, name in ("b", "web"), ("c", "app"):
+        systemctl(world, node, "start", name)
+    world.run(SEC)
+    behave(world, "db", linger_usec=SEC)  # its grant is given back when nothing is left of it
+    world["a"].services.crash(u("db"))
+    world.run(4 * SEC)
+    assert (where(world, "app"), world["c"].services.runs(u("app"))) == ("", 1)
+
+
+def test_what_would_stop_with_a_unit_that_it_wants_starts_though_that_fails() -> None:
+    world = cluster(on("db", "a"), on("web", "b", wants="db", after="db", stop_propagated_from="db"))
+    world.run(3 * SEC)
+    behave(world, "db", failures=1)
+    assert systemctl(world, "b", "start", "web").status == 0
+    world.run(3 * SEC)
+    assert where(world, "web") == "b"
