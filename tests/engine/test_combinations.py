@@ -2,8 +2,9 @@
 """Two keys together; the matrix has one at a time. What is expected is what systemd 257 does on one node."""
 
 import pytest
-from scenario import SEC, behave, cluster, on, systemctl, u, where
+from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
+from synod.engine.requests import StopUnits
 from synod.sim.world import World
 
 
@@ -15,17 +16,22 @@ def chain(key: str, instances: int | None) -> World:
     return world
 
 
-@pytest.mark.parametrize("key", ["binds_to", "stop_propagated_from"])
-@pytest.mark.parametrize(("verbs", "place"), [("", "c"), ("start stop", "c"), ("start", "")])
-@pytest.mark.parametrize("instances", [1, None])
-def test_a_crash_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs: str, place: str) -> None:
-    world = chain(key, instances)
+def prepare(world: World, verbs: str) -> None:
+    """Start db and app, and type something for web in between."""
     systemctl(world, "a", "start", "db")
     for verb in verbs.split():
         systemctl(world, "b", verb, "web")
         world.run(SEC)
     systemctl(world, "c", "start", "app")
     world.run(SEC)
+
+
+@pytest.mark.parametrize("key", ["binds_to", "stop_propagated_from"])
+@pytest.mark.parametrize(("verbs", "place"), [("", "c"), ("start stop", "c"), ("start", "")])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_crash_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs: str, place: str) -> None:
+    world = chain(key, instances)
+    prepare(world, verbs)
     world["a"].services.crash(u("db"))
     world.run(3 * SEC)
     assert (where(world, "app"), world["c"].services.runs(u("app"))) == (place, 1)
@@ -59,3 +65,29 @@ def test_what_would_stop_with_a_unit_that_it_wants_starts_though_that_fails() ->
     assert systemctl(world, "b", "start", "web").status == 0
     world.run(3 * SEC)
     assert where(world, "web") == "b"
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
+@pytest.mark.parametrize(("verbs", "place"), [("", "c"), ("start stop", "c"), ("start", "")])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_stop_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs: str, place: str) -> None:
+    """PID 1 drops the job of a unit that is down, and with it what only that job has pulled in."""
+    world = chain(key, instances)
+    prepare(world, verbs)
+    for _ in range(2):  # the second word finds all down, and must not let go of what the first has held
+        synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=True))
+        world.run(3 * SEC)
+        assert (where(world, "app"), world["c"].services.runs(u("app"))) == (place, 1)
+    systemctl(world, "a", "start", "db")
+    world.run(3 * SEC)
+    assert where(world, "app") == "c"
+
+
+@pytest.mark.parametrize(("verbs", "reloads"), [("", 0), ("start", 1)])
+def test_a_reload_goes_on_only_by_way_of_what_runs(verbs: str, reloads: int) -> None:
+    web, app = on("web", "b", reload_propagated_from="db"), on("app", "c", reload_propagated_from="web")
+    world = cluster(on("db", "a"), web, app)
+    prepare(world, verbs)
+    assert systemctl(world, "a", "reload", "db").status == 0
+    world.run(SEC)
+    assert world["c"].services.reloads(u("app")) == reloads

@@ -79,7 +79,7 @@ class Orders:
         self._passed.pop(unit, None)
         for current in queue:
             for name in self._desk.state.edges.reloaded_with.get(current, ()):
-                if name not in with_it:
+                if name not in with_it and self._readiness.runners(name):
                     with_it[name] = None
                     queue.append(name)
         orders = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]

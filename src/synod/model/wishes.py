@@ -8,7 +8,7 @@ Law 3: what follows from an end comes to an end itself. A circle of OnFailure= a
        CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -47,6 +47,15 @@ def _is_still_down(row: Row, revision: int) -> bool:
     """Whether nobody has started a unit again; what runs everywhere may be started without a word here."""
     is_back = row.spec is not None and not row.spec.is_exclusive and row.is_seen_up
     return row.revision == revision and not is_back
+
+
+def _may_run(row: Row) -> bool:
+    """Whether a stop goes on by way of a unit: PID 1 drops the job of one that is down, and what follows.
+
+    An instance of what runs everywhere that the log does not know to be up holds its companions by itself,
+    with the news of its stop.
+    """
+    return row.is_wanted if row.spec is not None and row.spec.is_exclusive else row.is_seen_alive
 
 
 def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
@@ -93,7 +102,7 @@ class Wishes:
 
     def let_go(self, units: Collection[UnitName]) -> None:
         """Hold nothing any more that went down with units: their next end may be of another kind."""
-        for name in self._companions(units):
+        for name in self._companions(units, lambda _: True):
             row = self._rows.get(name, Row(unit=name))
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
@@ -137,12 +146,12 @@ class Wishes:
 
     def stopped_along(self, row: Row) -> None:
         """Hold what goes down with a unit that is stopped."""
-        self._hold(self._companions([row.unit]), row)
+        self._hold(self._companions([row.unit], _may_run), row)
 
     def took_along(self, row: Row, *, was_up: bool) -> None:
         """Hold what goes down with a unit that has failed, and that nobody but an administrator starts.
 
-        A failure is no job: unlike a stop it reaches only what runs, and nothing by way of what does not.
+        A failure is no job: unlike a stop it does not reach what still waits for its start.
         """
         first, running = list[UnitName](), list[UnitName]()
         for name in self._edges.bound_by.get(row.unit, ()):
@@ -153,9 +162,9 @@ class Wishes:
                 continue
             if name in self._edges.stopped_with.get(row.unit, {}):
                 first.append(name)
-            if is_exclusive or other.is_seen_alive:  # else the news of its stop have held its companions
+            if _may_run(other):
                 running.append(name)
-        self._hold((*first, *self._companions(running)), row)
+        self._hold((*first, *self._companions(running, _may_run)), row)
 
     def settle(self) -> None:
         """Stop what nobody needs any more, and start what is upheld."""
@@ -231,15 +240,15 @@ class Wishes:
 
     # What a stop reaches
 
-    def _companions(self, units: Iterable[UnitName]) -> Iterator[UnitName]:
-        """Yield what goes down with units, and with that in turn, though it could run without them."""
+    def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
+        """Yield what goes down with units, though it could run without them; and with what ``passes``."""
         queue = list(units)
         seen = dict.fromkeys(queue)
         for current in queue:
             companions = self._edges.stopped_with.get(current, {})
             yield from companions
             for name in (*companions, *self._edges.needed_by.get(current, ())):
-                if name not in seen:
+                if name not in seen and name in self._rows and passes(self._rows[name]):
                     seen[name] = None
                     queue.append(name)
 
