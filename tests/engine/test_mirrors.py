@@ -76,3 +76,37 @@ def test_an_await_that_is_later_than_its_gate_does_not_repeat_a_failed_start(
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(SEC)
     assert world["b"].services.runs(u("db")) == 1
+
+
+@pytest.mark.parametrize("verb", ["start", "restart"])
+@pytest.mark.parametrize("has_crashed", [False, True])
+@pytest.mark.parametrize("after", ["", "db"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_command_for_what_runs_brings_back_what_it_wants(
+    instances: int | None, after: str, has_crashed: bool, verb: str
+) -> None:
+    """Its gate is open and asks nobody; behind a mirror that is up no await would either."""
+    web = on("web", "c", wants="db", after=after, instances=instances)
+    world = cluster(on("db", "b", failure_limit=0), web)
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    if has_crashed:
+        world["b"].services.crash(u("db"))
+    else:
+        systemctl(world, "b", "stop", "db")
+    world.run(3 * SEC)
+    assert (where(world, "db"), where(world, "web"), world["c"].services.runs(u("web"))) == ("", "c", 1)
+    assert systemctl(world, "c", verb, "web").status == 0
+    world.run(SEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "c")
+
+
+def test_one_that_is_required_as_well_outlives_a_crash() -> None:
+    each = on("each", "c", requires="db", after="db", instances=None)
+    world = cluster(on("db", "b", failure_limit=0), on("web", "c", wants="db"), each)
+    for name in ("web", "each"):
+        systemctl(world, "c", "start", name)
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    assert (targets(world), where(world, "each")) == ((True, False), "c")
+    assert world["c"].services.runs(u("each")) == 1

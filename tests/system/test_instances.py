@@ -47,6 +47,21 @@ def test_a_restart_counts_as_its_stop_has_gone(cluster: Cluster, instances: str)
             cluster.ok("node2", "touch", "/run/clean-end")
 
 
+def test_a_command_for_a_target_that_is_up_brings_back_what_it_wants(cluster: Cluster) -> None:
+    units = {
+        "whole.target": "[X-Synod]\nNodes=node1\nWants=piece.service\n",
+        "piece.service": f"[X-Synod]\nNodes=node2\nFailureLimit=0\n{SERVICE}",
+    }
+    with cluster.units(units):
+        cluster.ok("node1", "systemctl", "start", "whole.target")
+        for verb in ("start", "restart"):
+            cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "piece.service")
+            cluster.wait(lambda: not cluster.show("piece.service")["placed_on"], "it is given up")
+            cluster.wait(lambda: not cluster.active("synod-mirror@piece.service.target"), "its mirror too")
+            cluster.ok("node1", "systemctl", verb, "whole.target")
+            assert [cluster.active(name) for name in units] == [["node1"], ["node2"]]
+
+
 def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 0.7\n"
     part = f"[X-Synod]\nNodes=node2\nPartOf=each.service\nAfter=each.service\n{SERVICE}"

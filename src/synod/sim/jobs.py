@@ -5,7 +5,7 @@ The rules are those of systemd(1) and systemd.unit(5) ("Requires=", "BindsTo=", 
 of two ordered units a stop goes first, whatever their order.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -44,7 +44,7 @@ def is_conflicting(known: str, verb: str) -> bool:
     return known != verb and "stop" in (known, verb)
 
 
-def is_redundant(verb: str, active: str) -> bool:
+def _is_redundant(verb: str, active: str) -> bool:
     """Whether a unit is already what a job would make of it."""
     return (verb == "start" and active == "active") or (verb == "stop" and active in DOWN_STATES)
 
@@ -62,28 +62,39 @@ def outcome(job: Job, active: str) -> tuple[str, bool]:
     return ("failed", False) if job.is_running and active != "deactivating" else ("", True)
 
 
-def pull_in(
-    plan: dict[UnitName, str],
+def transaction(
+    anchors: Mapping[UnitName, str],
     files: UnitFiles,
-    is_active: Callable[[UnitName], bool],
-    unit: UnitName,
-    verb: str,
-) -> None:
-    """Add a job and all that it brings along to a transaction."""
-    merged = merge(plan.get(unit), verb)
-    file = files.get(unit)
-    if file is None or plan.get(unit) == merged:
-        return
-    plan[unit] = merged
-    if merged != "stop":
-        for name in (*file.requires, *file.binds_to, *file.wants):
-            pull_in(plan, files, is_active, name, "start")
-    if merged != "start":
-        back = files.reverse(unit)
-        for name in (*back.required_by, *back.bound_by, *back.consists_of):
-            # A restart reaches only what runs, a stop whatever there is.
-            if merged == "stop" or is_active(name):
-                pull_in(plan, files, is_active, name, merged)
+    state_of: Callable[[UnitName], str],
+    jobs: Mapping[UnitName, Job],
+) -> dict[UnitName, str]:
+    """Return the jobs that a request installs, by the ActiveState of units and the jobs that there are.
+
+    One that would change nothing is dropped, and with it all that only this one has pulled in: see
+    transaction_drop_redundant() and transaction_collect_garbage() of systemd.
+    """
+    plan: dict[UnitName, str] = {}
+
+    def pull_in(unit: UnitName, verb: str) -> None:
+        merged, file = merge(plan.get(unit), verb), files.get(unit)
+        is_against = unit in jobs and is_conflicting(jobs[unit].verb, merged)
+        is_idle = _is_redundant(merged, state_of(unit)) and not is_against and unit not in anchors
+        if file is None or plan.get(unit) == merged or is_idle:
+            return
+        plan[unit] = merged
+        if merged != "stop":
+            for name in (*file.requires, *file.binds_to, *file.wants):
+                pull_in(name, "start")
+        if merged != "start":
+            back = files.reverse(unit)
+            for name in (*back.required_by, *back.bound_by, *back.consists_of):
+                if merged == "stop" or state_of(name) in ("active", "activating"):  # a try-restart
+                    pull_in(name, merged)
+
+    for unit, verb in anchors.items():
+        pull_in(unit, verb)
+        plan.setdefault(unit, verb)  # of a unit whose file is gone, the one that is loaded counts
+    return plan
 
 
 def blockers(files: UnitFiles, jobs: dict[UnitName, Job], job: Job) -> Iterator[Job]:

@@ -14,7 +14,7 @@ from synod.base.ids import UnitName
 from synod.model.unit import DOWN_STATES, DRAIN, LocalUnit
 from synod.sim.clock import Timekeeper
 from synod.sim.definitions import Behaviour, UnitFile, UnitFiles
-from synod.sim.jobs import Job, Listener, blockers, is_conflicting, is_redundant, merge, outcome, pull_in
+from synod.sim.jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
 from synod.sim.surroundings import Surroundings, Unit, Waiter
 
 _UP: Final = ("active", "activating")
@@ -155,21 +155,15 @@ class ServiceManager:
     # Transactions
 
     def _enqueue(self, anchors: dict[UnitName, str], *listeners: Listener) -> None:
-        plan: dict[UnitName, str] = {}
-        for unit, verb in anchors.items():
-            pull_in(plan, self._files, self._is_active, unit, verb)
-            plan.setdefault(unit, verb)  # of a unit whose file is gone, the one that is loaded counts
-        for unit, verb in plan.items():
-            job = self._jobs.get(unit)
-            is_idle = is_redundant(verb, self._unit(unit).active)
-            if unit in anchors or not is_idle or (job and is_conflicting(job.verb, verb)):
-                self._install(unit, verb)
+        self._transact(anchors)
         for unit, listener in zip(anchors, listeners, strict=True):
             self._jobs[unit].listeners.append(listener)
         self._settle()
 
-    def _is_active(self, unit: UnitName) -> bool:
-        return self._unit(unit).active in _UP
+    def _transact(self, anchors: dict[UnitName, str]) -> None:
+        plan = transaction(anchors, self._files, lambda name: self._unit(name).active, self._jobs)
+        for unit, verb in plan.items():
+            self._install(unit, verb)
 
     def _install(self, unit: UnitName, verb: str) -> None:
         job = self._jobs.get(unit)
@@ -217,11 +211,7 @@ class ServiceManager:
                 )
             if is_due:
                 self._bound.pop(name, None)
-                plan: dict[UnitName, str] = {}
-                pull_in(plan, self._files, self._is_active, name, "stop")
-                for other in plan:
-                    if not is_redundant("stop", self._unit(other).active) or other in self._jobs:
-                        self._install(other, "stop")
+                self._transact({name: "stop"})
                 return True
         self._bound.clear()
         return False
