@@ -110,3 +110,24 @@ def test_one_that_is_required_as_well_outlives_a_crash() -> None:
     world.run(3 * SEC)
     assert (targets(world), where(world, "each")) == ((True, False), "c")
     assert world["c"].services.runs(u("each")) == 1
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+@pytest.mark.parametrize("instances", [1, None])
+def test_what_has_stopped_with_a_provider_can_be_started_without_it(
+    instances: int | None, has_crashed: bool
+) -> None:
+    """It was taken for one that had run on, and stopped again."""
+    web = on("web", "c", stop_propagated_from="db", instances=instances)
+    world = cluster(on("db", "b", failure_limit=0), web)
+    for node, name in ("b", "db"), ("c", "web"):
+        systemctl(world, node, "start", name)
+    world.run(SEC)
+    if has_crashed:
+        world["b"].services.crash(u("db"))
+    else:
+        systemctl(world, "b", "stop", "db")
+    world.run(3 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(3 * SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)

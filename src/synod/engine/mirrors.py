@@ -38,6 +38,8 @@ class Mirrors:
         """Stop jobs of bound targets."""
         self._busy: dict[UnitName, None] = {}
         self._idle_since: dict[UnitName, Usec] = {}
+        self._fallen: dict[UnitName, dict[UnitName, None]] = {}
+        """The users of each provider that were seen to be down since it is."""
         self.awaited: dict[UnitName, int] = {}
         """Providers that an await waits for, with how many."""
 
@@ -59,6 +61,7 @@ class Mirrors:
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
         mirror, bound = self._desk.seen(mirror_of(provider)), self._desk.seen(bound_of(provider))
         if is_up:
+            self._fallen.pop(provider, None)
             self._stop_short(provider, users)
         elif bound.is_gone:
             self._insist(provider, users)
@@ -139,12 +142,15 @@ class Mirrors:
                 self._desk.stop(name)
 
     def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
-        """Stop again what ran on after it was to go down with the provider."""
+        """Stop again what ran on after it was to go down with the provider; not what was started anew."""
         desk = self._desk
         for name in users:
-            is_left = self._barriers.paused.get(name) == provider and desk.seen(name).is_up
-            is_due = name not in desk.defiant and not desk.is_being_stopped(name)
-            if is_left and is_due and self._binds(name, provider):
+            if self._barriers.paused.get(name) != provider or not self._binds(name, provider):
+                continue
+            if desk.seen(name).is_down and provider not in desk.specs[name].binds_to:
+                self._fallen.setdefault(provider, {})[name] = None
+            is_left = desk.seen(name).is_up and name not in self._fallen.get(provider, ())
+            if is_left and name not in desk.defiant and not desk.is_being_stopped(name):
                 desk.stop(name)
 
     def _stop_short(self, provider: UnitName, users: list[UnitName]) -> None:
