@@ -131,3 +131,17 @@ def test_what_has_stopped_with_a_provider_can_be_started_without_it(
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(3 * SEC)
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
+
+
+@pytest.mark.parametrize("after", ["", "db"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_start_of_what_is_bound_succeeds_after_a_crash(instances: int | None, after: str) -> None:
+    """Behind a mirror that was up the bound target came at once, and its stop cancelled the start."""
+    web = on("web", "c", binds_to="db", after=after, instances=instances)
+    world = cluster(on("db", "b", failure_limit=0), web)
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    assert systemctl(world, "c", "start", "web").answer == "done"
+    assert (where(world, "db"), where(world, "web")) == ("b", "c")

@@ -62,6 +62,20 @@ def test_a_command_for_a_target_that_is_up_brings_back_what_it_wants(cluster: Cl
             assert [cluster.active(name) for name in units] == [["node1"], ["node2"]]
 
 
+def test_what_is_bound_can_be_started_after_its_provider_has_failed(cluster: Cluster) -> None:
+    units = {
+        "tied.service": f"[X-Synod]\nNodes=node1\nBindsTo=post.service\nAfter=post.service\n{SERVICE}",
+        "post.service": f"[X-Synod]\nNodes=node2\nFailureLimit=0\n{SERVICE}",
+    }
+    with cluster.units(units):
+        cluster.ok("node1", "systemctl", "start", "tied.service")
+        cluster.ok("node2", "systemctl", "kill", "--signal=KILL", "post.service")
+        cluster.wait(lambda: not cluster.show("post.service")["placed_on"], "it is given up")
+        cluster.wait(lambda: not cluster.active("synod-mirror@post.service.target"), "its mirror too")
+        cluster.ok("node1", "systemctl", "start", "tied.service")
+        assert [cluster.active(name) for name in units] == [["node1"], ["node2"]]
+
+
 def test_a_part_of_an_instance_comes_back_after_it(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 0.7\n"
     part = f"[X-Synod]\nNodes=node2\nPartOf=each.service\nAfter=each.service\n{SERVICE}"

@@ -73,7 +73,7 @@ class Mirrors:
         elif not is_up and bound.active == "active" and not self._is_barred(provider):
             self._pause_bound(provider)
             self._run("stop", provider, bound.unit)
-        elif not is_up and mirror.is_up and self._is_in_the_way(provider, users):
+        elif not is_up and mirror.is_up and bound.is_gone and self._is_in_the_way(provider, users):
             self._run("stop", provider, mirror.unit)
         elif not needs_mirror and not mirror.is_gone:
             self._linger(provider)
@@ -81,13 +81,13 @@ class Mirrors:
     def _is_in_the_way(self, provider: UnitName, users: list[UnitName]) -> bool:
         """Whether the mirror of a provider that is down does nothing but keep the next start from asking.
 
-        PID 1 drops the job of a target that is up, and the await with it. One that is required has to stay.
+        PID 1 drops the job of a target that is up, and the await with it. Requires= outlives a crash only if
+        the mirror does.
         """
         if provider in self.awaited or self._is_barred(provider) or self._desk.row(provider).is_done:
             return False
         specs = (self._desk.specs[name] for name in users)
-        is_required = any(provider in spec.requires and not spec.is_exclusive for spec in specs)
-        return not is_required and not any(self._binds(name, provider) for name in users)
+        return not any(provider in spec.requires and not spec.is_exclusive for spec in specs)
 
     def _has_missed_an_end(self, provider: UnitName) -> bool:
         """Note for which run of a provider the bound target stands; return whether another one is up.
