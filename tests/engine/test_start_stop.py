@@ -424,3 +424,12 @@ def test_a_start_goes_on_while_its_provider_is_started_again(news: int, key: str
     world["b"].news_usec = news * MSEC
     assert systemctl(world, "b", "start", "web").status == 0
     assert (where(world, "db"), where(world, "web")) == ("a", "b")
+
+
+def test_a_start_that_does_not_wait_does_not_for_what_is_on_its_way() -> None:
+    world = cluster(on("db", "b"))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=5 * SEC)
+    for _ in range(2):
+        assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=False)).status == 0
+        assert where(world, "db") == ""

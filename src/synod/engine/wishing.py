@@ -118,7 +118,7 @@ class Wishing:
 
     def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
         if not units:
-            one.is_committed = True
+            self._note_said(one)
             return
         left = dict.fromkeys(units)
         for unit in units:
@@ -130,19 +130,20 @@ class Wishing:
                 if change.refusal:
                     self._lobby.end(one, ExitStatus.FAILURE, change.refusal)
                     return
-                one.is_committed = not left
                 if isinstance(one.request, Place) and not left:
                     self._leftovers.wished(one.unit, one.asked_at)
                 one.revision = self._desk.row(one.unit).revision if unit == one.unit else one.revision
-                if (
-                    isinstance(one.request, StartUnits | StopUnits)
-                    and not one.request.is_waiting
-                    and not left
-                ):
-                    self._lobby.end(one, ExitStatus.SUCCESS, "")
+                if not left:
+                    self._note_said(one)
 
             if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
                 wish = self._herald.wish(unit)
             else:
                 wish = Wish(unit=unit, desired=desired, node=self._desk.me)
             self._proposals.put(wish, settled, patience=Usec(one.deadline - self._desk.now))
+
+    def _note_said(self, one: Waiting) -> None:
+        """Note that the log has all of a wish; synodctl without --wait waits for no more."""
+        one.is_committed = True
+        if isinstance(one.request, StartUnits | StopUnits) and not one.request.is_waiting:
+            self._lobby.end(one, ExitStatus.SUCCESS, "")
