@@ -91,3 +91,15 @@ def test_a_reload_goes_on_only_by_way_of_what_runs(verbs: str, reloads: int) -> 
     assert systemctl(world, "a", "reload", "db").status == 0
     world.run(SEC)
     assert world["c"].services.reloads(u("app")) == reloads
+
+
+@pytest.mark.parametrize(("node", "place"), [("a", ""), ("b", "c")])
+def test_a_stop_where_a_unit_has_failed_holds_what_is_part_of_it(node: str, place: str) -> None:
+    """That was stopped, and started again at once."""
+    world = cluster(on("db", "a", failure_limit=0), on("app", "c", part_of="db"))
+    prepare(world, "")
+    world["a"].services.crash(u("db"))
+    world.run(SEC)
+    systemctl(world, node, "stop", "db")
+    world.run(3 * SEC)
+    assert (where(world, "app"), world["c"].services.runs(u("app"))) == (place, 1)

@@ -55,6 +55,19 @@ def after_a_failure() -> World:
     return world
 
 
+def after_a_stop(everywhere: str = "") -> World:
+    """Return a cluster in which web waits for db to come back."""
+    world = pair(everywhere=everywhere)
+    systemctl(world, "b", "stop", "db")
+    world.run(SEC)
+    return world
+
+
+def one_by_one(world: World, *commands: str) -> None:
+    for node, verb, name in map(str.split, commands):
+        systemctl(world, node, verb, name)
+
+
 def with_slow_db(key: str = "requires", *, failures: int = 0) -> World:
     world = pair(key, is_up=False)
     behave(world, "db", start_usec=100 * MSEC if failures else SEC, failures=failures)
@@ -144,6 +157,16 @@ CASES = {
         (("", ""),), (1, 0), "bc",
     ),
     "stop": Case(pair, lambda w: w.systemctl("b", "stop", u("db")), (("", ""),)),
+    "stop, and start": Case(
+        pair, lambda w: one_by_one(w, "b stop db", "b start db"), (("b", "c"),), (2, 2), "c"
+    ),
+    "stop of what waits": Case(
+        after_a_stop, lambda w: one_by_one(w, "c stop web", "b start db"), (("b", ""),), (2, 1)
+    ),
+    "stop of an instance that waits": Case(
+        partial(after_a_stop, "web"), lambda w: one_by_one(w, "c stop web", "b start db"),
+        (("b", ""),), (2, 1),
+    ),
     "restart": Case(pair, lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)),
     # A request that dies with the agent that took it has an unknown outcome.
     "move": Case(pair, move, (("a", "c"), ("b", "c"))),

@@ -24,7 +24,7 @@ from synod.config.specifiers import Host, split_name
 from synod.engine.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
-from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of, subject_of
+from synod.model.unit import LocalUnit, bound_of, due_of, hold_of, mirror_of, subject_of
 from synod.systemd.activation import Activation
 from synod.systemd.bus import Bus
 from synod.systemd.gatefiles import GateFiles
@@ -255,7 +255,7 @@ class Surroundings:
         wanted: dict[UnitName, None] = {FUSE: None}
         for spec in specs:
             wanted |= dict.fromkeys(
-                (spec.unit, hold_of(spec.unit), mirror_of(spec.unit), bound_of(spec.unit))
+                (spec.unit, hold_of(spec.unit), due_of(spec.unit), mirror_of(spec.unit), bound_of(spec.unit))
             )
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))

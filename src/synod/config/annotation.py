@@ -42,7 +42,7 @@ SECTION: Final = "X-Synod"
 
 OWN_UNITS: Final = (
     "synod.service", "synod.target", "synod-mirror@", "synod-bound@", "synod-await@", "synod-gate@",
-    "synod-hold@", "synod-drain.", "synod-fuse.",
+    "synod-hold@", "synod-due@", "synod-drain.", "synod-fuse.",
 )  # fmt: skip
 """How the names of Synod's own units begin; synod-address@ is none of them, it is placed like any other."""
 

@@ -129,6 +129,7 @@ class Desk:
         if unit not in self._marked:
             self._marked[unit] = None
             self.put(MarkStop(unit=unit))
+            self.touch([unit])
         job = self.run("stop", unit)
         self._stops[job] = unit
         return job

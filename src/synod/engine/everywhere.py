@@ -156,6 +156,19 @@ class Everywhere:
         """Whether the last word on a unit that runs everywhere was carried out here."""
         return unit in self._wishes and self._wishes[unit] >= self._desk.row(unit).revision
 
+    def is_due(self, unit: UnitName) -> bool:
+        """Whether this node's instance will be started as soon as it can be, without a further word."""
+        row = self._desk.row(unit)
+        is_unheeded = row.is_wanted and self._wishes.get(unit, self._memos.of(unit).revision) < row.revision
+        return is_unheeded or unit in self.owed or unit in self._barriers.paused
+
+    def call_off(self, unit: UnitName) -> None:
+        """Take the stop of an instance that was due for the last word here."""
+        self._barriers.paused.pop(unit, None)
+        self.forget(unit)
+        if self._desk.row(unit).is_wanted:
+            self._wishes[unit] = self._desk.row(unit).revision
+
     def _is_limited_elsewhere(self, unit: UnitName) -> bool:
         """Whether a node that annotates the unit anew allows a number of copies only (safety rule 7.1)."""
         state = self._desk.state

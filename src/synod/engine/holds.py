@@ -6,6 +6,7 @@ stops. When that takes too long the unit stops all the same, and the wish is kep
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from synod.base.exits import ExitStatus
@@ -14,6 +15,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import Desk
+from synod.engine.dues import Dues
 from synod.engine.effects import Reply
 from synod.engine.ends import Ends
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
@@ -36,7 +38,7 @@ class Holds:
 
     def __init__(
         self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals,
-        memos: Memos, restarts: Restarts, ends: Ends,
+        memos: Memos, restarts: Restarts, ends: Ends, dues: Dues,
     ) -> None:  # fmt: skip
         self._desk = desk
         self._barriers = barriers
@@ -46,6 +48,7 @@ class Holds:
         self._memos = memos
         self._restarts = restarts
         self._ends = ends
+        self._dues = dues
         said = (name for name, memo in memos.kept.items() if memo.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
@@ -82,6 +85,9 @@ class Holds:
                 self._judge_stop(client, request, is_ours=is_ours)
         for unit, revision in self._restarts.take_ended().items():
             self._stop_without_question(unit, revision)
+        for unit, revision in self._dues.take_ended():
+            self._keeper.only_here[unit] = revision
+            self._commit(unit, revision, partial(self._dues.said, unit))
         for hold in [hold for hold in self._said if self._is_over(hold)]:
             del self._said[hold]
             self._memos.leave(hold, BLANK)
@@ -125,6 +131,7 @@ class Holds:
 
         A start of the keeper's that leaves nothing behind is told by the unit's release.
         """
+        self._dues.forget(unit)
         is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
         if is_said and not self._desk.is_own_stop(unit):
             self._keeper.replaced[unit] = Usec(self._desk.now + COMMIT_USEC)
@@ -139,8 +146,10 @@ class Holds:
         is_going = self._desk.is_stopping or self._desk.is_leaving or self._desk.yields(unit)
         if is_going or self._desk.is_own_stop(unit) or self._judge.is_wished_down(unit):
             return False
-        if self._desk.row(unit).grant_on(self._desk.me) is None:
-            return False  # what does not run here cannot be stopped here
+        row = self._desk.row(unit)
+        has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._desk.me
+        if row.grant_on(self._desk.me) is None and not has_ended_here:
+            return False  # it is not this node's to stop
         return not self._judge.is_stopped_by_a_dependency(unit)
 
     def _answered(self, client: int, unit: UnitName) -> Callable[[], None]:

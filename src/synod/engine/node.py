@@ -324,6 +324,7 @@ class Node:
             pulled_in = spec.pulled_in if spec is not None else ()
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 parts.mirrors.look(provider)
+        parts.dues.look(around)
         if self.desk.is_settled:
             for unit in touched:
                 parts.ends.look(unit)  # while the keeper has the grant under which it has run

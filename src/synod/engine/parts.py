@@ -9,6 +9,7 @@ from synod.engine.barriers import Barriers
 from synod.engine.clients import Clients
 from synod.engine.desk import Desk
 from synod.engine.drift import Drift
+from synod.engine.dues import Dues
 from synod.engine.duty import Duty
 from synod.engine.ends import Ends
 from synod.engine.exports import Exports
@@ -85,15 +86,13 @@ class Parts:
         self.clients: Final = Clients(
             desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept
         )
+        self.dues: Final = Dues(desk, self.barriers, self.keeper, kept)
         self.holds: Final = Holds(
             desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts,
-            self.ends,
+            self.ends, self.dues,
         )  # fmt: skip
         self.orders: Final = Orders(desk, self.readiness)
-        self.farewell: Final = Farewell(
-            desk, self.proposals, log.hand_over, lambda: desk.me in ledger.electors,
-            lambda: self.keeper.is_holding, lambda: log.is_needed,
-        )
+        self.farewell: Final = self._farewell(desk, ledger, log)
         self.reporter: Final = Reporter(desk, self.proposals)
         self.lease: Final = Lease(desk, lease, log.confirm)
         self.guard: Final = Guard(desk, self.lease, self.keeper)
@@ -112,7 +111,13 @@ class Parts:
         )  # fmt: skip
         self.ticking: Final[tuple[Ticking, ...]] = (
             self.proposals, self.barriers, self.mirrors, self.patience, self.clients, self.holds,
-            self.orders, self.farewell, self.reporter, self.resets, self.lease,
+            self.orders, self.farewell, self.reporter, self.resets, self.lease, self.dues,
+        )  # fmt: skip
+
+    def _farewell(self, desk: Desk, ledger: LogCore, log: LogSide) -> Farewell:
+        return Farewell(
+            desk, self.proposals, log.hand_over, lambda: desk.me in ledger.electors,
+            lambda: self.keeper.is_holding, lambda: log.is_needed,
         )  # fmt: skip
 
     @property

@@ -22,7 +22,7 @@ class Memo:
     """Of the last word that was carried out (Instances=all); 0 when none was since the boot. Of a bound
     target: the epoch of the provider that it stands for. Of a gate: the entry of its wish, 0 when it needed
     none; until that is said, the least entry that it can get. Of a hold: the epoch of the run whose end the
-    log is still to be told of.
+    log is still to be told of. Of a due target: the last word on its unit.
     """
     cause: UnitName | None = None
     """The unit with which it went down, and is to come back."""
@@ -31,9 +31,11 @@ class Memo:
     ending: Release | None = None
     """How it ended by itself, until the log has that."""
     begun: Epoch = _NO_EPOCH
-    """The grant under which it is on its way up or down."""
+    """The grant under which it is on its way up or down, or is due."""
     is_said: bool = False
-    """Whether the log has all that a gate or a hold wishes for."""
+    """Whether the log has all that a gate or a hold wishes for. Of an instance: whether somebody has started
+    it here since the word that it is to stop.
+    """
     until: Usec = _LONG_AGO
     """When a gate has waited long enough, by CLOCK_BOOTTIME."""
 

@@ -20,7 +20,9 @@ DRAIN: Final = UnitName("synod-drain.service")
 """The service whose stop job is the first one of a shutdown."""
 
 _UNCLEAR: Final = "unknown"
-_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@")
+_TEMPLATES: Final = (
+    "synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@", "synod-due@",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,6 +111,11 @@ def gate_of(unit: UnitName) -> UnitName:
 def hold_of(unit: UnitName) -> UnitName:
     """Name the service whose stop job delays that of the unit until its dependants are down."""
     return UnitName(f"synod-hold@{unit}.service")
+
+
+def due_of(unit: UnitName) -> UnitName:
+    """Name the target that a stop job of the unit takes down while that waits to be started."""
+    return UnitName(f"synod-due@{unit}.target")
 
 
 def subject_of(unit: UnitName) -> UnitName:

@@ -17,7 +17,16 @@ from synod.engine import effects, events
 from synod.engine.guard import FUSE
 from synod.model.spec import UnitSpec
 from synod.model.tally import Tally
-from synod.model.unit import AUTO_RESTART, LocalUnit, bound_of, hold_of, mirror_of, subject_of, unclear
+from synod.model.unit import (
+    AUTO_RESTART,
+    LocalUnit,
+    bound_of,
+    due_of,
+    hold_of,
+    mirror_of,
+    subject_of,
+    unclear,
+)
 from synod.sim.clock import Dice, Timekeeper
 from synod.sim.services import ServiceManager
 
@@ -172,7 +181,7 @@ class Bus:
     def _wanted(self) -> dict[UnitName, None]:
         wanted: dict[UnitName, None] = {FUSE: None}
         for unit, spec in self._host.specs.items():
-            wanted |= dict.fromkeys((unit, hold_of(unit), mirror_of(unit), bound_of(unit)))
+            wanted |= dict.fromkeys((unit, hold_of(unit), due_of(unit), mirror_of(unit), bound_of(unit)))
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
         for unit in self._charges:

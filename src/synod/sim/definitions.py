@@ -134,6 +134,8 @@ def of_synod(unit: UnitName) -> UnitFile | None:
                 asks_at_stop="release",
                 timeout_usec=60 * USEC_PER_SEC,
             )
+        case "synod-due":
+            return UnitFile(unit=unit, part_of=(subject,), outlives_shutdown=True)
         case _ if unit == FUSE:
             return UnitFile(unit=unit, outlives_shutdown=True)
         case _ if unit == DRAIN:

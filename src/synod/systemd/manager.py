@@ -42,7 +42,7 @@ JOB_READS_MAX: Final = 3
 SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
 DEFAULT_TARGET: Final = UnitName("default.target")
 
-_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@")
+_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-due@")
 """Our own, which are always there and go by no other name."""
 
 _MATCHES: Final = (

@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Starts that are due on this node, and the stop that calls one off (safety rules 6.1 and 6.4).
+
+A unit that waits to come back is inactive and has no hold, so a stop job of it asks nobody. The target
+``synod-due@`` is up meanwhile and PartOf= the unit: that it is gone tells of the stop, also the next agent.
+
+Law 1: the memo of a target says that it was up, and that no job of the cluster's can have reached it since.
+Law 2: in doubt there was no stop: the memo is taken away, and the target started anew.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.barriers import Barriers
+from synod.engine.desk import EPOCH_NONE, Desk
+from synod.engine.keeper import Keeper
+from synod.engine.memos import Memos
+from synod.model.memo import BLANK, Memo
+from synod.model.unit import due_of
+
+WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long a unit that has not run here waits without a target: most starts are over before."""
+
+
+class Dues:
+    """The units of this node that the cluster will start when it can."""
+
+    def __init__(self, desk: Desk, barriers: Barriers, keeper: Keeper, memos: Memos) -> None:
+        self._desk = desk
+        self._barriers = barriers
+        self._keeper = keeper
+        self._memos = memos
+        self._later: dict[UnitName, Usec] = {}
+        """When units get their targets, the earliest first."""
+        self._rising: dict[UnitName, Memo] = {}
+        """Targets that were asked for, with what they will stand for."""
+        self._falling: dict[UnitName, None] = {}
+        self._heard: dict[UnitName, bool] = {}
+        """Stops of exclusive units, and whether their wishes are on the way into the log."""
+        keeper.undecided.append(self._heard)
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the first one has waited long enough."""
+        return next(iter(self._later.values()), None)
+
+    def tick(self) -> None:
+        """Start the targets of those that still wait."""
+        while (first := self.deadline) is not None and first <= self._desk.now:
+            unit = next(iter(self._later))
+            del self._later[unit]
+            self._raise(unit, self._due(unit))
+
+    def look(self, units: Iterable[UnitName]) -> None:
+        """Hear of stops before the keeper starts these units, and keep their targets in line."""
+        for unit in units if self._desk.are_units_read else ():
+            if unit not in self._heard:
+                self._look_at(unit)
+
+    def _look_at(self, unit: UnitName) -> None:
+        desk, target = self._desk, due_of(unit)
+        if not self._is_untouched(unit):
+            self.forget(unit)
+        if self._memos.of(target) != BLANK and desk.seen(target).is_gone:
+            self._hear(unit)
+        elif desk.is_settled:
+            self._follow(unit, self._due(unit))
+
+    def forget(self, unit: UnitName) -> None:
+        """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""
+        if unit not in self._heard:
+            self._rising.pop(unit, None)
+            self._memos.leave(due_of(unit), BLANK)
+
+    def _is_untouched(self, unit: UnitName) -> bool:
+        """Whether a unit is down, and has no job but somebody's stop."""
+        desk, seen = self._desk, self._desk.seen(unit)
+        is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
+        return is_idle and unit in desk.specs and seen.load != "masked" and not desk.is_own_stop(unit)
+
+    def _due(self, unit: UnitName) -> Memo:
+        """Return the word and the grant for which a unit waits here; BLANK when it does not.
+
+        A node that yields may have lost the unit to another one, where no stop on this one is to reach it.
+        """
+        desk = self._desk
+        if not self._is_untouched(unit) or desk.is_stopping or desk.is_leaving or not desk.is_settled:
+            return BLANK
+        row, grant = desk.row(unit), desk.grant(unit)
+        if not desk.is_exclusive(unit):
+            is_due = self._keeper.everywhere.is_due(unit)
+        else:
+            is_due = grant is not None and not grant.is_revoked and row.is_wanted and not desk.yields(unit)
+        epoch = grant.epoch if grant is not None else EPOCH_NONE
+        return Memo(revision=row.revision, begun=epoch, is_owed=True) if is_due else BLANK
+
+    def _follow(self, unit: UnitName, due: Memo) -> None:
+        desk, target = self._desk, due_of(unit)
+        if due != self._rising.get(unit, self._memos.of(target)):
+            self.forget(unit)
+        if due == BLANK:
+            self._later.pop(unit, None)
+            self._lower(unit)
+        elif unit in self._rising:
+            if not desk.is_being_started(target):
+                self._note_raised(unit)
+        elif self._memos.of(target) != BLANK or unit in self._later:
+            pass
+        elif unit in self._barriers.paused or desk.seen(target).is_up:
+            self._raise(unit, due)
+        else:
+            self._later[unit] = Usec(desk.now + WAIT_USEC)
+
+    def _raise(self, unit: UnitName, due: Memo) -> None:
+        if due != BLANK:
+            self._rising[unit] = due
+            self._falling.pop(unit, None)
+            self._desk.run("start", due_of(unit))
+
+    def _note_raised(self, unit: UnitName) -> None:
+        due, target = self._rising.pop(unit), self._desk.seen(due_of(unit))
+        if target.is_up:
+            self._memos.leave(target.unit, due)
+        else:
+            self._later[unit] = Usec(self._desk.now + WAIT_USEC)
+
+    def _lower(self, unit: UnitName) -> None:
+        """Stop a target that stands for nothing, but not in the way of the unit's start."""
+        target = self._desk.seen(due_of(unit))
+        if not target.is_up:
+            self._falling.pop(unit, None)
+        elif unit not in self._falling and not self._desk.is_being_started(unit):
+            self._falling[unit] = None
+            self._desk.run("stop", target.unit)
+
+    def _hear(self, unit: UnitName) -> None:
+        if self._desk.is_exclusive(unit):
+            self._heard[unit] = False
+            self._desk.doubt(unit)  # a start may have followed
+        elif self._desk.is_settled:
+            if self._memos.of(due_of(unit)).revision == self._desk.row(unit).revision:
+                self._keeper.everywhere.call_off(unit)
+            self.forget(unit)
+
+    def take_ended(self) -> Iterator[tuple[UnitName, int]]:
+        """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
+        desk = self._desk
+        for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
+            seen, was = desk.seen(unit), self._memos.of(due_of(unit))
+            is_stopping = seen.job == "stop" or desk.is_own_stop(unit)
+            if not desk.is_settled or desk.is_in_doubt(unit) or seen.is_unclear or is_stopping:
+                continue
+            if self._due(unit).begun == was.begun != EPOCH_NONE:
+                self._heard[unit] = True
+                yield unit, was.revision
+            else:
+                self.said(unit)
+
+    def said(self, unit: UnitName) -> None:
+        """Note that there is no more to do about a stop."""
+        del self._heard[unit]
+        self.forget(unit)
+        self._desk.touch([unit])

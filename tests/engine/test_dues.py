@@ -1,0 +1,166 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A stop of a unit that waits to be started on this node: it is inactive, and is to stay so."""
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, row, said, synodctl, systemctl, u, where
+
+from synod.base.messages import MessageId
+from synod.engine.dues import WAIT_USEC
+from synod.engine.requests import StartUnits
+from synod.model.unit import due_of
+from synod.sim.world import World
+
+BOTH = pytest.mark.parametrize("instances", [1, None])
+
+
+def waiting(instances: int | None, key: str = "requires") -> World:
+    """Return a cluster in which web on c has gone down with db on b."""
+    world = cluster(on("db", "b"), on("web", "c", after="db", instances=instances, **{key: "db"}))
+    world.run(3 * SEC)
+    for node, verb, name in ("b", "start", "db"), ("c", "start", "web"), ("b", "stop", "db"):
+        systemctl(world, node, verb, name)
+    return world
+
+
+def is_listening(world: World) -> bool:
+    return world["c"].services.show(due_of(u("web"))).is_up
+
+
+def after_db_is_back(world: World) -> str:
+    """Return where web runs then; nothing is left of its wait."""
+    systemctl(world, "b", "start", "db")
+    world.run(5 * SEC)
+    assert not is_listening(world)
+    return where(world, "web")
+
+
+def resume(world: World) -> None:
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to", "requisite", "part_of", "stop_propagated_from"])
+@BOTH
+def test_what_is_stopped_after_its_provider_does_not_come_back_with_it(instances: int, key: str) -> None:
+    world = waiting(instances, key)
+    assert systemctl(world, "c", "stop", "web").status == 0
+    assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == ("", 1)
+    assert systemctl(world, "c", "start", "web").status == 0
+    assert where(world, "web") == "c"
+
+
+@BOTH
+def test_a_stop_on_another_node_changes_nothing(instances: int) -> None:
+    world = waiting(instances)
+    systemctl(world, "a", "stop", "web")
+    assert after_db_is_back(world) == "c"
+
+
+@pytest.mark.parametrize("verbs", ["restart", "stop start", "stop restart"])
+@pytest.mark.parametrize("pause", [0, 2 * MSEC, SEC])
+@BOTH
+def test_the_last_word_counts(instances: int, pause: int, verbs: str) -> None:
+    world = waiting(instances)
+    world.run(SEC)
+    for verb in verbs.split():
+        assert world.wait(world.systemctl("c", verb, u("web"))).status == 0
+        world.run(pause)
+    world.run(3 * SEC)
+    assert (where(world, "db"), where(world, "web"), is_listening(world)) == ("b", "c", False)
+
+
+@pytest.mark.parametrize(("verb", "place"), [("stop", ""), ("", "c")])
+@BOTH
+def test_it_needs_no_agent(instances: int, verb: str, place: str) -> None:
+    world = waiting(instances)
+    world["c"].stop_agent()
+    world.run(SEC)
+    if verb:
+        systemctl(world, "c", verb, "web")
+    systemctl(world, "b", "start", "db")
+    resume(world)
+    assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == (place, 1 + len(place))
+
+
+@BOTH
+def test_it_does_not_undo_a_later_start_elsewhere(instances: int) -> None:
+    world = waiting(instances)
+    world["c"].stop_agent()
+    world.run(SEC)
+    systemctl(world, "c", "stop", "web")
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    resume(world)
+    assert after_db_is_back(world) == "c"
+    assert len(said(world["c"], MessageId.WISH_DROPPED)) == (instances == 1)
+
+
+@BOTH
+def test_a_start_that_was_asked_for_elsewhere_can_be_stopped_where_it_waits(instances: int) -> None:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=instances))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=5 * SEC)
+    for _ in range(2):  # the second word finds the target of the first
+        synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+        world.run(WAIT_USEC + 100 * MSEC)
+    systemctl(world, "c", "stop", "web")
+    assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == ("", 0)
+
+
+def test_a_start_that_does_not_wait_for_long_costs_no_target() -> None:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=WAIT_USEC // 2)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    world.run(2 * SEC)
+    assert due_of(u("web")) not in world["c"].services.loaded()
+
+
+@pytest.mark.parametrize("has_agent", [True, False])
+def test_a_node_that_has_lost_the_unit_has_no_say(has_agent: bool) -> None:
+    web = on("web", "a", "c", prefer="c:100", requires="db", after="db")
+    world = cluster(on("db", "b"), web)
+    world.run(3 * SEC)
+    for node, verb, name in ("c", "start", "web"), ("b", "stop", "db"):
+        systemctl(world, node, verb, name)
+    world.run(SEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    if not has_agent:
+        world["c"].is_agent_wanted = False
+        world["c"].kill_agent()
+    systemctl(world, "b", "start", "db")
+    world.run_until(lambda: where(world, "web") == "a", "web is taken over")
+    systemctl(world, "c", "stop", "web")
+    world.network.heal_all()
+    if not has_agent:
+        resume(world)
+    world.run(15 * SEC)
+    assert row(world, "web").is_wanted
+    assert where(world, "web")
+
+
+@BOTH
+def test_a_reboot_is_no_stop(instances: int) -> None:
+    world = waiting(instances)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    systemctl(world, "b", "stop", "db")
+    world["c"].shut_down(is_reboot=True)
+    world.run(30 * SEC)
+    assert after_db_is_back(world) == "c"
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+@BOTH
+def test_the_stop_of_a_second_provider_is_no_word(instances: int, key: str) -> None:
+    """It cancels a start that waits, and PID 1 carries that on to the target."""
+    web = on("web", "c", after="db mail", instances=instances, **{key: "db mail"})
+    world = cluster(on("db", "b"), on("mail", "a"), web)
+    world.run(3 * SEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    systemctl(world, "b", "stop", "db")
+    behave(world, "db", start_usec=SEC)
+    world.systemctl("c", "start", u("web"))
+    world.run(20 * MSEC)
+    systemctl(world, "a", "stop", "mail")
+    world.run(3 * SEC)
+    systemctl(world, "a", "start", "mail")
+    assert after_db_is_back(world) == "c"
