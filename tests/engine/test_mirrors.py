@@ -145,3 +145,12 @@ def test_a_start_of_what_is_bound_succeeds_after_a_crash(instances: int | None, 
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "web").answer == "done"
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
+
+
+def test_what_requires_a_provider_and_is_bound_to_it_keeps_no_mirror() -> None:
+    web = on("web", "c", requires="db", binds_to="db", after="db", instances=None)
+    world = cluster(on("db", "b", failure_limit=0), web)
+    systemctl(world, "c", "start", "web")
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    assert systemctl(world, "c", "start", "web").answer == "done"

@@ -87,7 +87,8 @@ class Mirrors:
         if provider in self.awaited or self._is_barred(provider) or self._desk.row(provider).is_done:
             return False
         specs = (self._desk.specs[name] for name in users)
-        return not any(provider in spec.requires and not spec.is_exclusive for spec in specs)
+        staying = (spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to)
+        return not any(provider in spec.requires for spec in staying)
 
     def _has_missed_an_end(self, provider: UnitName) -> bool:
         """Note for which run of a provider the bound target stands; return whether another one is up.
