@@ -15,6 +15,7 @@ from scenario import SEC, behave, cluster, on, row, synodctl, systemctl, u, wher
 from synod.engine.requests import StartUnits, StopUnits
 from synod.model.command import Desired
 from synod.sim.clock import Dice
+from synod.sim.world import World
 
 HOMES: Final = {"db": "b", "web": "c"}
 COMMANDS: Final = tuple(itertools.product(("start", "stop", "restart", "crash", "kill agent"), HOMES))
@@ -147,3 +148,64 @@ def test_what_is_part_of_a_last_instance_outlives_the_shutdown_of_that_one_s_nod
     world["b"].shut_down(is_reboot=False)
     world.run(10 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("", "c")
+
+
+@pytest.mark.parametrize("has_new_agent", [False, True])
+def test_an_instance_that_was_started_after_a_stop_of_all_comes_back_with_its_provider(
+    has_new_agent: bool,
+) -> None:
+    """The old word was carried out once more."""
+    world = cluster(on("db", "b"), on("web", "a", "c", requires="db", after="db", instances=None))
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
+    for node, verb, name in ("c", "start", "web"), ("b", "stop", "db"):
+        systemctl(world, node, verb, name)
+        world.run(SEC)
+    if has_new_agent:
+        world["c"].kill_agent()
+    systemctl(world, "b", "start", "db")
+    world.run(3 * SEC)
+    assert where(world, "web") == "c"
+
+
+def test_an_instance_that_is_on_its_way_down_does_not_come_back_with_its_provider() -> None:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=None))
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    behave(world, "web", stop_usec=SEC)
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=False))
+    world.run(SEC // 2)
+    systemctl(world, "b", "restart", "db")
+    world.run(3 * SEC)
+    assert where(world, "web") == ""
+
+
+def held_instance() -> World:
+    """Return a cluster in which the log holds web, which is part of group and requires db."""
+    web = on("web", "c", part_of="group", requires="db", after="db", instances=None)
+    world = cluster(on("db", "b"), on("group", "a"), web, on("app", "a", requisite="web", after="web"))
+    for verb in ("start", "stop"):
+        systemctl(world, "a", verb, "group")
+        world.run(SEC)
+    behave(world, "db", start_usec=2 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    return world
+
+
+def test_an_instance_that_was_started_without_its_group_comes_back_with_its_provider() -> None:
+    world = held_instance()
+    systemctl(world, "b", "restart", "db")
+    world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
+
+
+def test_an_instance_that_was_started_without_its_group_is_a_requisite() -> None:
+    assert systemctl(held_instance(), "a", "start", "app").status == 0
+
+
+def test_an_instance_that_was_started_without_its_group_goes_down_with_its_next_stop() -> None:
+    world = held_instance()
+    for verb in ("start", "stop"):
+        systemctl(world, "a", verb, "group")
+        world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("", 1)

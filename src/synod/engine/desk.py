@@ -17,6 +17,7 @@ from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit import LocalUnit, hold_of
+from synod.model.wishes import holder
 
 NO_UNIT: Final = UnitName("")
 """Of alarms that are about a node."""
@@ -81,6 +82,8 @@ class Desk:
         self.claims: Final = Claims()
         self.defiant: dict[UnitName, None] = {}
         """Units that ran on after a stop job lately: another one waits for a while (engine.resets)."""
+        self.overruled: dict[UnitName, dict[UnitName, int]] = {}
+        """Instances that somebody has started here while the log held them, with what did (Row.held)."""
         self.is_leaving = False
         """``synodctl leave`` was said: nothing is started here any more."""
         self.now, self.dirty = Usec(0), dict[UnitName, None]()
@@ -317,6 +320,11 @@ class Desk:
     def spec(self, unit: UnitName) -> UnitSpec | None:
         """Return the annotation that counts: the adopted one, else this node's own."""
         return self.row(unit).spec or self.specs.get(unit)
+
+    def holder(self, unit: UnitName) -> UnitName | None:
+        """Name a unit with which one went down, unless somebody has started this node's instance since."""
+        cause = holder(self.state.rows, unit)
+        return cause if cause is not None and self.overruled.get(unit) != self.row(unit).held else None
 
     def yields(self, unit: UnitName) -> bool:
         """Whether a unit has to stop for want of the quorum: others may take it over, or it says so."""

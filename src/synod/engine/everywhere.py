@@ -21,7 +21,6 @@ from synod.model.command import Desired
 from synod.model.memo import Memo
 from synod.model.rows import Grant, barred
 from synod.model.unit import LocalUnit
-from synod.model.wishes import holder
 
 
 class Everywhere:
@@ -46,6 +45,8 @@ class Everywhere:
         """Starts before which the gate was closed again, and that have not got to it yet."""
         self._held: dict[UnitName, UnitName | None] = {}
         """With whom each had gone down at the last look."""
+        self._by_hand = {unit: memo.revision for unit, memo in memos.kept.items() if memo.is_said}
+        """Instances that somebody has started since a word that they are to stop, with its revision."""
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
@@ -69,7 +70,10 @@ class Everywhere:
         if self._desk.is_settled and not seen.is_unclear:
             self._uphold(unit)
             may_start = is_open and self._judge.may_start(unit)
-            self._carry_out(unit, handled, is_stopped=is_stopped, may_start=may_start)
+            if is_stopped and not is_going and seen.is_up and not self._desk.is_own_stop(unit):
+                self._by_hand[unit] = row.revision
+            is_meant = is_lacking or (is_stopped and self._by_hand.get(unit) != row.revision)
+            self._carry_out(unit, handled, is_stopped=is_meant or is_going, may_start=may_start)
             self._go_along(unit, seen)
         self._remember(unit)
 
@@ -133,11 +137,27 @@ class Everywhere:
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
-        cause = holder(self._desk.state.rows, unit)
+        desk = self._desk
+        if not desk.row(unit).held:
+            desk.overruled.pop(unit, None)
+        cause = desk.holder(unit)
         is_news, self._held[unit] = self._held.get(unit, cause) is None, cause
-        if cause is not None and is_news and not seen.is_gone and seen.job != "stop":
+        if cause is None or seen.is_gone or seen.job == "stop":
+            return
+        if is_news:
             self._barriers.paused[unit] = cause
-            self._asked[self._desk.stop(unit)] = unit
+            self._asked[desk.stop(unit)] = unit
+        elif self._is_started_without(unit, seen, cause):
+            desk.overruled[unit], self._held[unit] = dict(desk.row(unit).held), None
+            self._barriers.paused.pop(unit, None)
+
+    def _is_started_without(self, unit: UnitName, seen: LocalUnit, cause: UnitName) -> bool:
+        """Whether somebody has started what is held; until the cause is down it may be an old run."""
+        desk = self._desk
+        is_new = seen.is_down or (seen.is_up and unit not in self._barriers.paused)
+        is_ours = desk.is_own_stop(unit) or desk.is_being_started(unit)
+        is_over = not desk.row(cause).grants and not desk.row(cause).is_seen_alive
+        return is_new and (seen.is_up or seen.is_called) and is_over and not is_ours
 
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
@@ -149,6 +169,7 @@ class Everywhere:
             revision=known.revision if is_unsure else max(self._wishes.get(unit, known.revision), 0),
             cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
             is_owed=unit in self.owed or (known.is_owed and is_starting),
+            is_said=self._by_hand.get(unit) == desk.row(unit).revision,
         )
         self._memos.leave(unit, memo)
 
@@ -190,6 +211,7 @@ class Everywhere:
 
     def resists(self, unit: UnitName) -> None:
         """Note that a unit may run on after a stop job: what was wanted of it is not done yet."""
+        self._by_hand.pop(unit, None)
         if unit in self._wishes:
             self._wishes[unit] = self._desk.row(unit).revision - 1
 

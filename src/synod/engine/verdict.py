@@ -25,7 +25,6 @@ from synod.model.rows import Row, barred
 from synod.model.spec import UnitSpec
 from synod.model.turns import turn_holder
 from synod.model.unit import AUTO_RESTART, MOVING_STATES, bound_of, mirror_of
-from synod.model.wishes import holder
 from synod.planner.constraints import awaited, stands_in_the_way
 
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -157,7 +156,7 @@ class Judge:
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
-        return holder(self._desk.state.rows, unit) is not None
+        return self._desk.holder(unit) is not None
 
     def _awaits_company(self, unit: UnitName) -> bool:
         """Whether a unit has just gone down with another one that is about to come back.
@@ -281,7 +280,7 @@ class Judge:
 
     def _precondition(self, unit: UnitName) -> Verdict | None:
         """Say what others have to do before a unit can start, though it does not start them."""
-        spec, with_it = self._desk.spec(unit), holder(self._desk.state.rows, unit)
+        spec, with_it = self._desk.spec(unit), self._desk.holder(unit)
         lacking = self._lacks(spec) if spec is not None else None
         if lacking is not None:
             return Verdict(

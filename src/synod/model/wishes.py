@@ -230,7 +230,7 @@ class Wishes:
                 if other in ruled_out:
                     return name, f"{name} requires {other}: {ruled_out[other]}"
             for other in spec.requisite if spec is not None and not is_patient else ():
-                if other not in found and not self._is_under_way(other):
+                if other not in found and not self._is_under_way(other) and not self._runs_freely(other):
                     return name, f"{name} needs {other} to run already (Requisite=), and it does not"
             for other in self._edges.conflicts.get(name, ()):
                 if other in earlier:
@@ -301,6 +301,11 @@ class Wishes:
             if not row.spec.is_exclusive or not is_over:
                 found.append(name)
         return found
+
+    def _runs_freely(self, unit: UnitName) -> bool:
+        """Whether an instance of what runs everywhere is up: systemctl starts one whatever the log says."""
+        row = self._rows.get(unit)
+        return row is not None and row.spec is not None and not row.spec.is_exclusive and row.is_seen_up
 
     def _is_under_way(self, unit: UnitName) -> bool:
         """Whether a unit runs, or is to, and nobody wants it down."""
