@@ -1,0 +1,128 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Three units that name each other by keys drawn at random, and one command after the other, at rest.
+
+What must be up and down after each follows from systemd.unit(5). What may be up besides is what once went
+down with another unit, and nobody has stopped since: the first intended difference of synod-unit(5).
+"""
+
+import itertools
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+import pytest
+from scenario import SEC, cluster, on, systemctl, u, where
+
+from synod.sim.clock import Dice
+
+HOMES: Final = {"db": "a", "web": "b", "app": "c"}
+PULLS: Final = ("requires", "binds_to", "wants")
+NEEDS: Final = ("requires", "binds_to", "requisite")
+STOPS: Final = (*NEEDS, "part_of", "stop_propagated_from")
+FALLS: Final = ("binds_to", "stop_propagated_from")
+KEYS: Final = (*STOPS, "wants")
+VERBS: Final = ("start", "start", "stop", "restart", "crash")
+
+
+@dataclass(frozen=True, slots=True)
+class Edge:
+    """``unit`` names ``other`` by a key."""
+
+    unit: str
+    key: str
+    other: str
+
+
+class Mixture:
+    """A cluster, and what is known of its units between two commands."""
+
+    def __init__(self, seed: int) -> None:
+        dice = self.dice = Dice("mixture", seed)
+        pairs = [pair for pair in itertools.combinations(HOMES, 2) for _ in range(dice.below(3))]
+        self.edges = [Edge(unit, KEYS[dice.below(len(KEYS))], other) for other, unit in pairs]
+        self.everywhere = [name for name in HOMES if dice.below(3) == 0]
+        specs = (on(name, home, **self._keys(name)) for name, home in HOMES.items())
+        self.world = cluster(*specs, seed=seed)
+        self.world.run(3 * SEC)
+        self.waiting = set[str]()
+        """What went down with another unit."""
+        self.crashed, self.typed = set[str](), list[str]()
+
+    def _keys(self, name: str) -> dict[str, object]:
+        own = [edge for edge in self.edges if edge.unit == name]
+        keys = {key: " ".join({edge.other: 0 for edge in own if edge.key == key}) for key in KEYS}
+        after = " ".join({edge.other: 0 for edge in own})
+        instances = None if name in self.everywhere else 1
+        return {**keys, "after": after, "failure_limit": 0, "instances": instances}
+
+    def __str__(self) -> str:
+        edges = ", ".join(f"{edge.unit} {edge.key} {edge.other}" for edge in self.edges)
+        return f"{edges}; Instances=all: {self.everywhere}; {', '.join(self.typed)}"
+
+    def up(self) -> set[str]:
+        return {name for name in HOMES if where(self.world, name)}
+
+    def runs(self) -> dict[str, int]:
+        return {name: self.world[home].services.runs(u(name)) for name, home in HOMES.items()}
+
+    def below(self, units: Iterable[str], keys: Collection[str]) -> set[str]:
+        """Return units and what they name by keys, at any remove."""
+        found = set(units)
+        for edge in reversed(self.edges):
+            if edge.unit in found and edge.key in keys:
+                found.add(edge.other)
+        return found
+
+    def above(self, units: Iterable[str], up: set[str]) -> set[str]:
+        """Return units, and what runs and is stopped with them, at any remove."""
+        found = set(units)
+        for edge in self.edges:
+            if edge.other in found and edge.key in STOPS and edge.unit in up:
+                found.add(edge.unit)
+        return found
+
+    def _is_left_out(self, verb: str, name: str, up: set[str]) -> bool:
+        """Whether a command is for a unit that has no place, or a start lacks what nobody starts for it."""
+        if name not in up and (verb == "crash" or (verb != "start" and self.above([name], up) != {name})):
+            return verb != "stop" or name not in self.crashed or name in self.everywhere
+        pulled = self.below([name], PULLS) if verb in ("start", "restart") else set()
+        along = self.above([name], up) - {name} if verb == "restart" else set()
+        return any(
+            (edge.unit in along and edge.key in NEEDS) or (edge.unit in pulled and edge.key == "requisite")
+            for edge in self.edges if edge.other not in up
+        )  # fmt: skip
+
+    def _ended(self, verb: str, name: str, up: set[str]) -> set[str]:
+        if verb == "crash":
+            bound = {edge.unit for edge in self.edges if edge.other == name and edge.key in FALLS}
+            return {name} | self.above(bound & up, up)
+        return up & self.above([name], up) if verb != "start" else set()
+
+    def do(self, verb: str, name: str) -> None:
+        """Type a command, and hold what has become of all units against what it means."""
+        up, before = self.up(), self.runs()
+        if self._is_left_out(verb, name, up):
+            return
+        self.typed.append(f"{verb} {name}")
+        if verb == "crash":
+            self.world[HOMES[name]].services.crash(u(name))
+        else:
+            assert systemctl(self.world, HOMES[name], verb, name).status == 0, str(self)
+        self.world.run(3 * SEC)
+        ended, now = self._ended(verb, name, up), self.up()
+        due = self.below([name], PULLS) if verb in ("start", "restart") else set()
+        due |= ended if verb == "restart" else set()
+        self.waiting = (self.waiting | ended) - {name}
+        may_come = self.below(self.waiting | due, PULLS) if due else set()
+        assert (up - ended) | due <= now <= (up - ended) | due | may_come, f"{self}: up are {now}"
+        started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
+        assert started == dict.fromkeys(now - (up - ended), 1), f"{self}: started were {started}"
+        self.waiting -= now
+        self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_each_command_does_what_it_says_whatever_the_keys(seed: int) -> None:
+    mixture = Mixture(seed)
+    for _ in range(12):
+        mixture.do(VERBS[mixture.dice.below(len(VERBS))], list(HOMES)[mixture.dice.below(len(HOMES))])
