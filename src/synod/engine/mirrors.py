@@ -87,8 +87,10 @@ class Mirrors:
         if provider in self.awaited or self._is_barred(provider) or self._desk.row(provider).is_done:
             return False
         specs = (self._desk.specs[name] for name in users)
-        staying = (spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to)
-        return not any(provider in spec.requires for spec in staying)
+        free = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
+        staying = [spec.unit for spec in free if provider in spec.requires]
+        # For them alone it is never in the way, and its stop might cancel a start that has not shown yet.
+        return not staying or (staying != users and not any(map(self._is_alive, staying)))
 
     def _has_missed_an_end(self, provider: UnitName) -> bool:
         """Note for which run of a provider the bound target stands; return whether another one is up.
