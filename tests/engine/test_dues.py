@@ -115,6 +115,13 @@ def test_a_start_that_does_not_wait_for_long_costs_no_target() -> None:
     assert due_of(u("web")) not in world["c"].services.loaded()
 
 
+def test_nothing_is_due_where_it_may_not_run() -> None:
+    world = cluster(on("web", "c", instances=None))
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    world.run(3 * SEC)
+    assert due_of(u("web")) not in world["a"].services.loaded()
+
+
 @pytest.mark.parametrize("has_agent", [True, False])
 def test_a_node_that_has_lost_the_unit_has_no_say(has_agent: bool) -> None:
     web = on("web", "a", "c", prefer="c:100", requires="db", after="db")

@@ -37,6 +37,7 @@ def test_the_set_is_complete():
         "synod-await@.service",
         "synod-bound@.target",
         "synod-drain.service",
+        "synod-due@.target",
         "synod-fuse.service",
         "synod-gate@.service",
         "synod-hold@.service",

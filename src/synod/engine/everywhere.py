@@ -51,9 +51,7 @@ class Everywhere:
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
         row, seen = self._desk.row(unit), self._desk.seen(unit)
-        spec = self._desk.spec(unit)
-        here = self._desk.state.nodes.get(self._desk.me)
-        may_be_here = bool(spec and here and not barred(spec, here) and self._desk.is_settled)
+        may_be_here = self._may_be_here(unit)
         is_running = unit in self._desk.gates and not seen.is_gone and not seen.is_called
         is_lacking = any(row.lacks.values()) and not row.is_left_alone
         is_stopped = row.desired is Desired.STOPPED or is_lacking
@@ -76,6 +74,10 @@ class Everywhere:
             self._carry_out(unit, handled, is_stopped=is_meant or is_going, may_start=may_start)
             self._go_along(unit, seen)
         self._remember(unit)
+
+    def _may_be_here(self, unit: UnitName) -> bool:
+        spec, here = self._desk.spec(unit), self._desk.state.nodes.get(self._desk.me)
+        return bool(spec and here and not barred(spec, here) and self._desk.is_settled)
 
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate; that of a unit with rivals opens for one run at a time."""
@@ -181,7 +183,8 @@ class Everywhere:
         """Whether this node's instance will be started as soon as it can be, without a further word."""
         row = self._desk.row(unit)
         is_unheeded = row.is_wanted and self._wishes.get(unit, self._memos.of(unit).revision) < row.revision
-        return is_unheeded or unit in self.owed or unit in self._barriers.paused
+        is_meant = is_unheeded or unit in self.owed or unit in self._barriers.paused
+        return is_meant and self._may_be_here(unit)
 
     def call_off(self, unit: UnitName) -> None:
         """Take the stop of an instance that was due for the last word here."""
