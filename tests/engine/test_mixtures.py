@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from typing import Final
 
 import pytest
-from scenario import SEC, cluster, on, systemctl, u, where
+from scenario import SEC, cluster, on, synodctl, systemctl, u, where
 
+from synod.engine.requests import StartUnits, StopUnits
 from synod.sim.clock import Dice
 
 HOMES: Final = {"db": "a", "web": "b", "app": "c"}
@@ -21,7 +22,10 @@ NEEDS: Final = ("requires", "binds_to", "requisite")
 STOPS: Final = (*NEEDS, "part_of", "stop_propagated_from")
 FALLS: Final = ("binds_to", "stop_propagated_from")
 KEYS: Final = (*STOPS, "wants")
-VERBS: Final = ("start", "start", "stop", "restart", "crash")
+COMMANDS: Final = (
+    "start", "start", "start", "stop", "stop", "restart", "restart", "crash", "synodctl start",
+    "synodctl stop", "kill-agent",
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,17 +63,20 @@ class Mixture:
         edges = ", ".join(f"{edge.unit} {edge.key} {edge.other}" for edge in self.edges)
         return f"{edges}; Instances=all: {self.everywhere}; {', '.join(self.typed)}"
 
+    def draw(self) -> tuple[str, str]:
+        return COMMANDS[self.dice.below(len(COMMANDS))], list(HOMES)[self.dice.below(len(HOMES))]
+
     def up(self) -> set[str]:
         return {name for name in HOMES if where(self.world, name)}
 
     def runs(self) -> dict[str, int]:
         return {name: self.world[home].services.runs(u(name)) for name, home in HOMES.items()}
 
-    def below(self, units: Iterable[str], keys: Collection[str]) -> set[str]:
-        """Return units and what they name by keys, at any remove."""
+    def below(self, units: Iterable[str], keys: Collection[str], but: Collection[str] = ()) -> set[str]:
+        """Return units and what they name by keys, at any remove; not by way of ``but``."""
         found = set(units)
         for edge in reversed(self.edges):
-            if edge.unit in found and edge.key in keys:
+            if edge.unit in found and edge.key in keys and edge.unit not in but:
                 found.add(edge.other)
         return found
 
@@ -81,10 +88,12 @@ class Mixture:
                 found.add(edge.unit)
         return found
 
-    def _is_left_out(self, verb: str, name: str, up: set[str]) -> bool:
+    def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
         """Whether a command is for a unit that has no place, or a start lacks what nobody starts for it."""
-        if name not in up and (verb == "crash" or (verb != "start" and self.above([name], up) != {name})):
-            return verb != "stop" or name not in self.crashed or name in self.everywhere
+        verb = command.split()[-1]
+        is_passed_on = verb in ("stop", "restart") and self.above([name], up) != {name}
+        if name not in up and (verb == "crash" or is_passed_on):
+            return command != "stop" or name not in self.crashed or name in self.everywhere
         pulled = self.below([name], PULLS) if verb in ("start", "restart") else set()
         along = self.above([name], up) - {name} if verb == "restart" else set()
         return any(
@@ -96,33 +105,44 @@ class Mixture:
         if verb == "crash":
             bound = {edge.unit for edge in self.edges if edge.other == name and edge.key in FALLS}
             return {name} | self.above(bound & up, up)
-        return up & self.above([name], up) if verb != "start" else set()
+        return up & self.above([name], up) if verb in ("stop", "restart") else set()
 
-    def do(self, verb: str, name: str) -> None:
-        """Type a command, and hold what has become of all units against what it means."""
-        up, before = self.up(), self.runs()
-        if self._is_left_out(verb, name, up):
-            return
-        self.typed.append(f"{verb} {name}")
-        if verb == "crash":
-            self.world[HOMES[name]].services.crash(u(name))
+    def _type(self, command: str, name: str) -> None:
+        world, home = self.world, HOMES[name]
+        self.typed.append(f"{command} {name}")
+        if command == "crash":
+            world[home].services.crash(u(name))
+        elif command == "kill-agent":
+            world[home].kill_agent()
+        elif command.startswith("synodctl"):
+            request = (StartUnits if command.endswith("start") else StopUnits)(unit=u(name), is_waiting=True)
+            assert synodctl(world, "a", request).status == 0, str(self)
         else:
-            assert systemctl(self.world, HOMES[name], verb, name).status == 0, str(self)
-        self.world.run(3 * SEC)
+            assert systemctl(world, home, command, name).status == 0, str(self)
+        world.run(3 * SEC)
+
+    def do(self, command: str, name: str) -> None:
+        """Type a command, and hold what has become of all units against what it means."""
+        up, before, verb = self.up(), self.runs(), command.split()[-1]
+        if self._is_left_out(command, name, up):
+            return
+        self._type(command, name)
         ended, now = self._ended(verb, name, up), self.up()
-        due = self.below([name], PULLS) if verb in ("start", "restart") else set()
+        due = self.below([name], PULLS, but=up - {name}) if verb in ("start", "restart") else set()
         due |= ended if verb == "restart" else set()
-        self.waiting = (self.waiting | ended) - {name}
+        self.waiting = (self.waiting | ended) - ({name} if verb != "kill-agent" else set())
         may_come = self.below(self.waiting | due, PULLS) if due else set()
         assert (up - ended) | due <= now <= (up - ended) | due | may_come, f"{self}: up are {now}"
         started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
         assert started == dict.fromkeys(now - (up - ended), 1), f"{self}: started were {started}"
         self.waiting -= now
-        self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now
+        assert all(self.below([unit], STOPS) - {unit} - now for unit in self.waiting), f"{self}: one is left"
+        if verb != "kill-agent":
+            self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", [*range(30), 48, 342, 408, 516])
 def test_each_command_does_what_it_says_whatever_the_keys(seed: int) -> None:
     mixture = Mixture(seed)
-    for _ in range(12):
-        mixture.do(VERBS[mixture.dice.below(len(VERBS))], list(HOMES)[mixture.dice.below(len(HOMES))])
+    for _ in range(16):
+        mixture.do(*mixture.draw())

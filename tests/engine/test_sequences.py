@@ -209,3 +209,12 @@ def test_an_instance_that_was_started_without_its_group_goes_down_with_its_next_
         systemctl(world, "a", verb, "group")
         world.run(SEC)
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("", 1)
+
+
+def test_an_instance_that_was_started_after_a_stop_of_all_stays_down_with_its_group() -> None:
+    world = cluster(on("group", "b"), on("web", "c", part_of="group", instances=None))
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
+    for node, verb, name in ("b", "start", "group"), ("c", "start", "web"), ("b", "stop", "group"):
+        systemctl(world, node, verb, name)
+        world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("", 1)

@@ -27,12 +27,14 @@ EPOCH_NONE: Final = Epoch(0)
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """What the log has yet to hear of this node's instances that have rivals (engine.rivals)."""
+    """What the log does not know of this node's instances; the first two: of those with rivals."""
 
     due: dict[UnitName, None] = field(default_factory=dict)
     """Starts that wait for nothing else."""
     waived: dict[UnitName, None] = field(default_factory=dict)
     """Ends that were reported, with no answer so far."""
+    overruled: dict[UnitName, list[tuple[UnitName, int]]] = field(default_factory=dict)
+    """Those that somebody has started while the log held them, with the items of Row.held then."""
 
 
 class Desk:
@@ -82,8 +84,6 @@ class Desk:
         self.claims: Final = Claims()
         self.defiant: dict[UnitName, None] = {}
         """Units that ran on after a stop job lately: another one waits for a while (engine.resets)."""
-        self.overruled: dict[UnitName, dict[UnitName, int]] = {}
-        """Instances that somebody has started here while the log held them, with what did (Row.held)."""
         self.is_leaving = False
         """``synodctl leave`` was said: nothing is started here any more."""
         self.now, self.dirty = Usec(0), dict[UnitName, None]()
@@ -323,8 +323,7 @@ class Desk:
 
     def holder(self, unit: UnitName) -> UnitName | None:
         """Name a unit with which one went down, unless somebody has started this node's instance since."""
-        cause = holder(self.state.rows, unit)
-        return cause if cause is not None and self.overruled.get(unit) != self.row(unit).held else None
+        return holder(self.state.rows, unit, self.claims.overruled.get(unit, ()))
 
     def yields(self, unit: UnitName) -> bool:
         """Whether a unit has to stop for want of the quorum: others may take it over, or it says so."""

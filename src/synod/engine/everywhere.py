@@ -139,9 +139,9 @@ class Everywhere:
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
-        desk = self._desk
-        if not desk.row(unit).held:
-            desk.overruled.pop(unit, None)
+        desk, held, overruled = self._desk, self._desk.row(unit).held.items(), self._desk.claims.overruled
+        if lasting := [item for item in overruled.pop(unit, ()) if item in held]:
+            overruled[unit] = lasting
         cause = desk.holder(unit)
         is_news, self._held[unit] = self._held.get(unit, cause) is None, cause
         if cause is None or seen.is_gone or seen.job == "stop":
@@ -150,7 +150,7 @@ class Everywhere:
             self._barriers.paused[unit] = cause
             self._asked[desk.stop(unit)] = unit
         elif self._is_started_without(unit, seen, cause):
-            desk.overruled[unit], self._held[unit] = dict(desk.row(unit).held), None
+            overruled[unit], self._held[unit] = list(held), None
             self._barriers.paused.pop(unit, None)
 
     def _is_started_without(self, unit: UnitName, seen: LocalUnit, cause: UnitName) -> bool:

@@ -164,15 +164,22 @@ class Judge:
         The log may be about to say that this one stays down.
         """
         cause, edges = self._barriers.paused.get(unit), self._desk.state.edges
+        if cause is not None and any(map(self._is_unheard, self._desk.row(unit).held)):
+            return True
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
             return False
         if unit in ground(self._desk, cause):
             return False
         row = self._desk.row(cause)
         is_free = row.spec is not None and not row.spec.is_exclusive
-        is_unheard = is_free and row.is_seen_up and not self._readiness.is_up(cause)
         is_restarted = is_free and not self._readiness.under_way(cause).isdisjoint(TRYING)
-        return is_unheard or (is_restarted and not self._readiness.is_up(cause)) or self.is_rising(cause)
+        is_away = is_restarted and not self._readiness.is_up(cause)
+        return self._is_unheard(cause) or is_away or self.is_rising(cause)
+
+    def _is_unheard(self, unit: UnitName) -> bool:
+        """Whether what runs everywhere has gone down, and the log has yet to hear of it."""
+        row = self._desk.row(unit)
+        return row.is_seen_up and not self._desk.is_exclusive(unit) and not self._readiness.is_up(unit)
 
     def has_rival(self, unit: UnitName) -> bool:
         """Whether a unit that conflicts with one may be running."""

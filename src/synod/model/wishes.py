@@ -8,7 +8,7 @@ Law 3: what follows from an end comes to an end itself. A circle of OnFailure= a
        CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -35,12 +35,13 @@ def pulled_in(rows: Rows, unit: UnitName) -> list[UnitName]:
     return list(found)
 
 
-def holder(rows: Rows, unit: UnitName) -> UnitName | None:
-    """Name a unit with which this one went down, and with which it is to come back."""
+def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
+    """Name a unit with which this one went down, and is to come back; ``but`` are items of Row.held."""
     row = rows.get(unit)
     if row is None or not row.held:
         return None
-    return next((name for name, revision in row.held.items() if _is_still_down(rows[name], revision)), None)
+    causes = (item for item in row.held.items() if item not in but)
+    return next((name for name, revision in causes if _is_still_down(rows[name], revision)), None)
 
 
 def _is_still_down(row: Row, revision: int) -> bool:
@@ -257,7 +258,7 @@ class Wishes:
             row = self._rows.get(name)
             if row is None or row.spec is None or name == by.unit:
                 continue
-            if row.is_wanted or (not row.spec.is_exclusive and row.desired is None):
+            if row.is_wanted or not row.spec.is_exclusive:  # an instance may run whatever was said
                 row.held[by.unit] = by.revision
                 self.touched[name] = None
 
