@@ -2,7 +2,7 @@
 """A stop of a unit that waits to be started on this node: it is inactive, and is to stay so."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, said, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, node_of, on, row, said, synodctl, systemctl, u, where
 
 from synod.base.messages import MessageId
 from synod.engine.dues import WAIT_USEC
@@ -136,6 +136,7 @@ def test_a_node_that_has_lost_the_unit_has_no_say(has_agent: bool) -> None:
         world["c"].kill_agent()
     systemctl(world, "b", "start", "db")
     world.run_until(lambda: where(world, "web") == "a", "web is taken over")
+    assert world["c"].boots == 1
     systemctl(world, "c", "stop", "web")
     world.network.heal_all()
     if not has_agent:
@@ -155,19 +156,58 @@ def test_a_reboot_is_no_stop(instances: int) -> None:
     assert after_db_is_back(world) == "c"
 
 
-@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def with_late_news(world: World, start_usec: int) -> None:
+    """Start db, which takes a while: a start of web has nothing to wish for meanwhile."""
+    behave(world, "db", start_usec=start_usec)
+    world.systemctl("b", "start", u("db"))
+    world.run_until(lambda: world["b"].services.show(u("db")).active == "activating", "db starts")
+    world["c"].news_usec = 40 * MSEC
+
+
+def test_a_start_counts_that_asks_before_the_stop_is_heard_of() -> None:
+    world = waiting(1)
+    with_late_news(world, 5 * SEC)
+    world.run(SEC)
+    world["c"].news_usec = SEC
+    systemctl(world, "c", "stop", "web")
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(3 * SEC)
+    assert where(world, "web") == "c"
+
+
+def test_it_does_not_run_for_a_moment_when_its_provider_is_up_right_after() -> None:
+    world = waiting(1)
+    world.run(SEC)
+    world["c"].news_usec = SEC
+    systemctl(world, "c", "stop", "web")
+    world.run_until(lambda: node_of(world, "c").desk.is_in_doubt(u("web")), "the stop is heard of")
+    assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == ("", 1)
+
+
+@pytest.mark.parametrize("msec", [0, 2, 5, 10, 20, 200])
 @BOTH
-def test_the_stop_of_a_second_provider_is_no_word(instances: int, key: str) -> None:
-    """It cancels a start that waits, and PID 1 carries that on to the target."""
-    web = on("web", "c", after="db mail", instances=instances, **{key: "db mail"})
+def test_a_start_that_is_cancelled_with_a_second_provider_is_no_stop(instances: int, msec: int) -> None:
+    """PID 1 carries the stop of the bound target to the unit, and on to what is part of that."""
+    web = on("web", "c", after="db mail", binds_to="db mail", instances=instances)
     world = cluster(on("db", "b"), on("mail", "a"), web)
     world.run(3 * SEC)
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
     systemctl(world, "b", "stop", "db")
-    behave(world, "db", start_usec=SEC)
+    with_late_news(world, 3 * SEC)
+    world.run(SEC)
     world.systemctl("c", "start", u("web"))
-    world.run(20 * MSEC)
-    systemctl(world, "a", "stop", "mail")
+    world.run(msec * MSEC)
+    world["a"].services.crash(u("mail"))
+    assert after_db_is_back(world) == "c"
+
+
+@BOTH
+def test_the_cluster_s_own_stop_of_what_is_down_is_no_word(instances: int) -> None:
+    world = cluster(on("db", "b"), on("mail", "a"), on("web", "c", part_of="db mail", instances=instances))
     world.run(3 * SEC)
-    systemctl(world, "a", "start", "mail")
+    for name in ("db", "mail", "web"):
+        synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True))
+    for node, verb, name in ("b", "stop", "db"), ("a", "stop", "mail"), ("a", "start", "mail"):
+        systemctl(world, node, verb, name)
+        world.run(SEC)
     assert after_db_is_back(world) == "c"

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import pytest
-from scenario import SEC, behave, cluster, on, row, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
 from synod.model.command import Desired
@@ -217,4 +217,16 @@ def test_an_instance_that_was_started_after_a_stop_of_all_stays_down_with_its_gr
     for node, verb, name in ("b", "start", "group"), ("c", "start", "web"), ("b", "stop", "group"):
         systemctl(world, node, verb, name)
         world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("", 1)
+
+
+def test_an_instance_that_is_started_just_before_its_group_is_down_runs_once() -> None:
+    world = cluster(on("group", "b"), on("web", "c", part_of="group", instances=None))
+    systemctl(world, "b", "start", "group")
+    world.run(SEC)
+    world["b"].freeze_agent(400 * MSEC)
+    synodctl(world, "a", StopUnits(unit=u("group"), is_waiting=False))
+    world.run(50 * MSEC)
+    systemctl(world, "c", "start", "web")
+    world.run(3 * SEC)
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("", 1)
