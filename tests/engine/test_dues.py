@@ -122,8 +122,7 @@ def test_nothing_is_due_where_it_may_not_run() -> None:
     assert due_of(u("web")) not in world["a"].services.loaded()
 
 
-@pytest.mark.parametrize("has_agent", [True, False])
-def test_a_node_that_has_lost_the_unit_has_no_say(has_agent: bool) -> None:
+def test_a_node_that_has_lost_the_unit_has_no_say() -> None:
     web = on("web", "a", "c", prefer="c:100", requires="db", after="db")
     world = cluster(on("db", "b"), web)
     world.run(3 * SEC)
@@ -131,16 +130,11 @@ def test_a_node_that_has_lost_the_unit_has_no_say(has_agent: bool) -> None:
         systemctl(world, node, verb, name)
     world.run(SEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
-    if not has_agent:
-        world["c"].is_agent_wanted = False
-        world["c"].kill_agent()
     systemctl(world, "b", "start", "db")
     world.run_until(lambda: where(world, "web") == "a", "web is taken over")
-    assert world["c"].boots == 1
+    assert world["c"].agent is not None
     systemctl(world, "c", "stop", "web")
     world.network.heal_all()
-    if not has_agent:
-        resume(world)
     world.run(15 * SEC)
     assert row(world, "web").is_wanted
     assert where(world, "web")

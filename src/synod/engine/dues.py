@@ -50,20 +50,29 @@ class Dues:
         """Start the targets of those that still wait."""
         while (first := self.deadline) is not None and first <= self._desk.now:
             unit = next(iter(self._later))
-            del self._later[unit]
             self._raise(unit, self._due(unit))
 
     def look(self, units: Iterable[UnitName]) -> None:
         """Hear of stops before the keeper starts these units, and keep their targets in line."""
         for unit in units if self._desk.are_units_read else ():
-            if unit not in self._heard:
+            if unit not in self._heard and not self._can_wait(unit):
                 self._look_at(unit)
+
+    def _can_wait(self, unit: UnitName) -> bool:
+        """Whether a unit has no target, and gets none now: so it is at nearly every look during a start."""
+        desk, target = self._desk, due_of(unit)
+        if unit in self._rising or unit in self._barriers.paused or target in desk.awake:
+            return False
+        if self._memos.of(target).is_owed:
+            return False
+        is_known = unit in self._later or unit in desk.awake
+        return is_known or (desk.is_exclusive(unit) and desk.grant(unit) is None)
 
     def _look_at(self, unit: UnitName) -> None:
         desk, target = self._desk, due_of(unit)
         if not self._is_untouched(unit):
             self.forget(unit)
-        if self._memos.of(target) != BLANK and desk.seen(target).is_gone:
+        if self._memos.of(target).is_owed and desk.seen(target).is_gone:
             self._hear(unit)
         elif desk.is_settled:
             self._follow(unit, self._due(unit))
@@ -106,14 +115,15 @@ class Dues:
         elif unit in self._rising:
             if not desk.is_being_started(target):
                 self._note_raised(unit)
-        elif self._memos.of(target) != BLANK or unit in self._later:
+        elif self._memos.of(target).is_owed:
             pass
         elif unit in self._barriers.paused or desk.seen(target).is_up:
             self._raise(unit, due)
         else:
-            self._later[unit] = Usec(desk.now + WAIT_USEC)
+            self._later.setdefault(unit, Usec(desk.now + WAIT_USEC))
 
     def _raise(self, unit: UnitName, due: Memo) -> None:
+        self._later.pop(unit, None)
         if due != BLANK:
             self._rising[unit] = due
             self._falling.pop(unit, None)
