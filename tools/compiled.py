@@ -22,7 +22,9 @@ PACKAGE: Final = "synod"
 INTERPRETED: Final = ("synod.store", "synod.sim.violation")
 """mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError."""
 
-_TICKING: Final = "proposals barriers mirrors patience clients holds orders farewell reporter resets lease"
+_TICKING: Final = (
+    "proposals barriers mirrors patience clients holds orders farewell reporter resets lease dues"
+)
 IMPLEMENTATIONS: Final = {
     "engine.guard.Holder": ["engine.keeper.Keeper"],
     "engine.parts.Ticking": [f"engine.{name}.{name.title()}" for name in _TICKING.split()],
