@@ -115,6 +115,19 @@ def test_a_start_that_does_not_wait_for_long_costs_no_target() -> None:
     assert due_of(u("web")) not in world["c"].services.loaded()
 
 
+def test_nor_does_one_of_which_the_manager_tells_late() -> None:
+    world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=WAIT_USEC - 100 * MSEC)
+    behave(world, "web", start_usec=SEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
+    world.run(WAIT_USEC // 2)
+    world["c"].news_usec = 2 * SEC
+    world.run(5 * SEC)
+    assert where(world, "web") == "c"
+    assert due_of(u("web")) not in world["c"].services.loaded()
+
+
 def test_nothing_is_due_where_it_may_not_run() -> None:
     world = cluster(on("web", "c", instances=None))
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))

@@ -102,8 +102,10 @@ class Dues:
             is_due = self._keeper.everywhere.is_due(unit)
         else:
             is_due = grant is not None and not grant.is_revoked and row.is_wanted and not desk.yields(unit)
+        if not is_due or desk.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
+            return BLANK
         epoch = grant.epoch if grant is not None else EPOCH_NONE
-        return Memo(revision=row.revision, begun=epoch, is_owed=True) if is_due else BLANK
+        return Memo(revision=row.revision, begun=epoch, is_owed=True)
 
     def _follow(self, unit: UnitName, due: Memo) -> None:
         desk, target = self._desk, due_of(unit)
