@@ -75,5 +75,5 @@ def test_hundreds_of_starts_that_take_long_hold_up_no_other(cluster: Cluster) ->
         return len(listed.splitlines()) == len(names)
 
     cluster.wait(are_starting, "all have begun", timeout=60)
-    cluster.ok("node3", "synodctl", "start", "short.service")
+    cluster.ok("node3", "synodctl", "start", "--wait", "short.service")
     assert cluster.active("short.service") == ["node3"]
