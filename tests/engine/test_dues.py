@@ -6,7 +6,8 @@ from scenario import MSEC, SEC, behave, cluster, node_of, on, row, said, synodct
 
 from synod.base.messages import MessageId
 from synod.engine.dues import WAIT_USEC
-from synod.engine.requests import StartUnits
+from synod.engine.guard import FUSE
+from synod.engine.requests import StartUnits, StopUnits
 from synod.model.unit import due_of
 from synod.sim.world import World
 
@@ -80,6 +81,18 @@ def test_it_needs_no_agent(instances: int, verb: str, place: str) -> None:
     systemctl(world, "b", "start", "db")
     resume(world)
     assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == (place, 1 + len(place))
+
+
+@BOTH
+def test_a_new_agent_does_not_take_the_target_for_a_unit_that_it_holds(instances: int) -> None:
+    """Seed 1913: the fuse burnt for good, and a node without units was reset with the quorum."""
+    world = waiting(instances)
+    world.run(SEC)
+    world["c"].kill_agent()
+    world.run(3 * SEC)
+    synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
+    world.run(3 * SEC)
+    assert not world["c"].services.show(FUSE).is_up
 
 
 @BOTH

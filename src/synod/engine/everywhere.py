@@ -37,7 +37,7 @@ class Everywhere:
         """Revision of the last wish carried out."""
         self._asked: dict[int, UnitName] = {}
         """Jobs under way."""
-        self.owed: Final = {unit: None for unit, memo in memos.kept.items() if memo.is_owed}
+        self.owed: Final = {unit: None for unit, memo in memos.of_subjects.items() if memo.is_owed}
         """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them. And
         those that Upholds= asks for.
         """
@@ -45,7 +45,7 @@ class Everywhere:
         """Starts before which the gate was closed again, and that have not got to it yet."""
         self._held: dict[UnitName, UnitName | None] = {}
         """With whom each had gone down at the last look."""
-        self._by_hand = {unit: memo.revision for unit, memo in memos.kept.items() if memo.is_said}
+        self._by_hand = {unit: memo.revision for unit, memo in memos.of_subjects.items() if memo.is_said}
         """Instances that somebody has started since a word that they are to stop, with its revision."""
 
     def look(self, unit: UnitName) -> None:

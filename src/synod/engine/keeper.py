@@ -58,7 +58,7 @@ class Keeper:
         self._strays = strays
         self._turns = turns
         self._memos = memos
-        self._courses = inherited(desk.me, tried, memos.kept)
+        self._courses = inherited(desk.me, tried, memos.of_subjects)
         barriers.paused.update({unit: memo.cause for unit, memo in memos.kept.items() if memo.cause})
         self._gates = Gates(desk, proposals, tried)
         self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)

@@ -7,6 +7,7 @@ from synod.base.ids import UnitName
 from synod.engine.desk import Desk
 from synod.engine.effects import WriteMemo
 from synod.model.memo import BLANK, Memo
+from synod.model.unit import subject_of
 
 
 class Memos:
@@ -15,6 +16,11 @@ class Memos:
     def __init__(self, desk: Desk, found: dict[UnitName, Memo]) -> None:
         self._desk = desk
         self.kept: Final = found
+
+    @property
+    def of_subjects(self) -> dict[UnitName, Memo]:
+        """Those of annotated units; in the memos of the template units the same fields say other things."""
+        return {unit: memo for unit, memo in self.kept.items() if subject_of(unit) == unit}
 
     def of(self, unit: UnitName) -> Memo:
         """Return what the next agent would find."""
