@@ -113,7 +113,8 @@ def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> No
     with running.drop_in("node1", "db.service", SLOW_START):
         running.ok("node1", "systemctl", "stop", "db.service")
         start = running.begin("node2", "systemctl", "start", "web.service")
-        running.wait(lambda: bool(running.show("db.service")["placed_on"]), "the wish is in the log")
+        # Not that it is placed: the grant of its last run may not have been given back yet.
+        running.wait(lambda: running.show("db.service")["desired"] == "started", "the wish is in the log")
         running.ok("node2", "systemctl", "stop", "web.service")
         assert running.finish(start)[0] != 0
         running.wait(lambda: running.active("db.service") == ["node1"], "the provider's start goes on")
