@@ -107,11 +107,13 @@ class ServiceManager:
     def shut_down(self, listener: Callable[[], None]) -> None:
         """Stop everything in order; nothing is started any more."""
         self._powered_down = listener
-        for job in list(self._jobs.values()):
-            if job.verb != "stop":
-                self._finish(job, "canceled", is_recursive=False)
+        starts = {name: job for name, job in self._jobs.items() if job.verb != "stop"}
+        for job in starts.values():
+            self._finish(job, "canceled", is_recursive=False)
         for name, unit in list(self._units.items()):
-            if unit.active not in DOWN_STATES and not unit.file.outlives_shutdown:
+            # The stop that replaces a start is carried on; that of a unit at rest is dropped.
+            is_spared = unit.file.outlives_shutdown and starts.keys().isdisjoint(unit.file.part_of)
+            if unit.active not in DOWN_STATES and not is_spared:
                 self._install(name, "stop")
         self._settle()
 
