@@ -2,9 +2,10 @@
 """Two keys together; the matrix has one at a time. What is expected is what systemd 257 does on one node."""
 
 import pytest
-from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
+from scenario import SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.requests import StopUnits
+from synod.model.command import Desired
 from synod.sim.world import World
 
 
@@ -91,6 +92,18 @@ def test_a_reload_goes_on_only_by_way_of_what_runs(verbs: str, reloads: int) -> 
     assert systemctl(world, "a", "reload", "db").status == 0
     world.run(SEC)
     assert world["c"].services.reloads(u("app")) == reloads
+
+
+@pytest.mark.parametrize(("node", "desired"), [("a", Desired.STOPPED), ("b", Desired.STARTED)])
+def test_a_stop_where_a_command_has_ended_is_a_word(node: str, desired: Desired) -> None:
+    world = cluster(on("db", "a"))
+    behave(world, "db", is_brief=True)
+    systemctl(world, "a", "start", "db")
+    world.run(SEC)
+    assert not row(world, "db").grants
+    systemctl(world, node, "stop", "db")
+    world.run(3 * SEC)
+    assert row(world, "db").desired is desired
 
 
 @pytest.mark.parametrize(("node", "place"), [("a", ""), ("b", "c")])
