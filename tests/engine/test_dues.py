@@ -6,8 +6,10 @@ from scenario import MSEC, SEC, behave, cluster, node_of, on, row, said, synodct
 
 from synod.base.messages import MessageId
 from synod.engine.dues import WAIT_USEC
+from synod.engine.farewell import Farewell
 from synod.engine.guard import FUSE
 from synod.engine.requests import StartUnits, StopUnits
+from synod.model.spec import UnitSpec
 from synod.model.unit import due_of
 from synod.sim.world import World
 
@@ -231,3 +233,83 @@ def test_the_cluster_s_own_stop_of_what_is_down_is_no_word(instances: int) -> No
         systemctl(world, node, verb, name)
         world.run(SEC)
     assert after_db_is_back(world) == "c"
+
+
+def restarting_db(instances: int | None, key: str = "requires") -> World:
+    """Return the same cluster; db will take two seconds to start."""
+    world = waiting(instances, key)
+    behave(world, "db", start_usec=2 * SEC)
+    world.run(2 * SEC)
+    return world
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+@pytest.mark.parametrize("usec", [0, 500, 1000, 1500, 2000, 3000, 5000, SEC])
+@BOTH
+def test_a_stop_counts_that_cancels_a_start(instances: int, usec: int, key: str) -> None:
+    """Before the gate has asked, while its wish is on the way, and when that is in the log."""
+    world = restarting_db(instances, key)
+    start = world.systemctl("c", "start", u("web"))
+    world.run(usec)
+    systemctl(world, "c", "stop", "web")
+    assert (start.status, after_db_is_back(world), world["c"].services.runs(u("web"))) == (1, "", 1)
+    assert not said(world["c"], MessageId.WISH_DROPPED)
+
+
+def at_the_gate(instances: int | None, *others: UnitSpec, **keys: object) -> World:
+    """Return a cluster in which a start of web waits for that of db, and has nothing to wish for."""
+    web = on("web", "c", after="db", requires="db", instances=instances, **keys)
+    world = cluster(on("db", "b"), web, *others)
+    for spec in (*others, web):
+        synodctl(world, "a", StartUnits(unit=spec.unit, is_waiting=True))
+    systemctl(world, "b", "stop", "db")
+    behave(world, "db", start_usec=3 * SEC)
+    for node, name in ("b", "db"), ("c", "web"):
+        world.systemctl(node, "start", u(name))
+        world.run(500 * MSEC)
+    return world
+
+
+@pytest.mark.parametrize("kill_msec", [None, *range(0, 12, 2)])
+@BOTH
+def test_the_end_of_a_second_provider_is_no_stop(instances: int, kill_msec: int | None) -> None:
+    world = at_the_gate(instances, on("mail", "a"), binds_to="mail")
+    world["a"].services.crash(u("mail"))
+    if kill_msec is not None:
+        world.run(kill_msec * MSEC)
+        world["c"].kill_agent()
+    assert after_db_is_back(world) == "c"
+
+
+@pytest.mark.parametrize(("verb", "place"), [("stop", ""), ("cancel", "c")])
+@BOTH
+def test_the_end_of_a_start_that_had_nothing_to_wish_for(instances: int, verb: str, place: str) -> None:
+    world = at_the_gate(instances)
+    systemctl(world, "c", verb, "web")
+    assert after_db_is_back(world) == place
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+@BOTH
+def test_a_start_that_fails_with_its_provider_is_no_stop(instances: int, key: str) -> None:
+    world = restarting_db(instances, key)
+    behave(world, "db", failures=1)
+    assert systemctl(world, "c", "start", "web").status == 1
+    assert after_db_is_back(world) == "c"
+
+
+@BOTH
+def test_nor_is_the_cluster_s_own_stop_of_a_start(instances: int) -> None:
+    world = at_the_gate(instances, on("mail", "a"), part_of="mail")
+    for verb in "stop", "start":
+        systemctl(world, "a", verb, "mail")
+    assert after_db_is_back(world) == "c"
+
+
+def test_nor_is_a_shutdown_that_cancels_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The agent hears of the job before it hears of the shutdown."""
+    world = at_the_gate(1)
+    monkeypatch.setattr(Farewell, "shutdown_begun", lambda _: None)
+    world["c"].services.shut_down(lambda: None)
+    world.run(3 * SEC)
+    assert row(world, "web").is_wanted

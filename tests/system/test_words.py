@@ -54,28 +54,6 @@ def test_of_two_commands_that_overlap_the_later_one_counts(cluster: Cluster) -> 
         cluster.wait(lambda: not cluster.show("slow.service")["placed_on"], "the grant is given back")
 
 
-@pytest.mark.parametrize("instances", ["1", "all"])
-def test_what_waits_for_its_provider_can_be_stopped(cluster: Cluster, instances: str) -> None:
-    def wait_for_base() -> None:
-        cluster.ok("node1", "systemctl", "stop", "base.service")
-        cluster.wait(lambda: cluster.active("synod-due@user.service.target") == ["node2"], "it is due")
-
-    user = f"[X-Synod]\nNodes=node2\nInstances={instances}\nRequires=base.service\nAfter=base.service\n"
-    base = "[X-Synod]\nNodes=node1\n"
-    with cluster.units({"base.service": base + SERVICE, "user.service": user + SERVICE}):
-        cluster.ok("node2", "systemctl", "start", "user.service")
-        wait_for_base()
-        for command in "try-restart user.service", "daemon-reexec", "stop synod-mirror@base.service.target":
-            cluster.ok("node2", "systemctl", *command.split())
-        cluster.ok("node1", "systemctl", "start", "base.service")
-        cluster.wait(lambda: cluster.active("user.service") == ["node2"], "none of these was a stop")
-        wait_for_base()
-        cluster.ok("node2", "systemctl", "stop", "user.service")
-        cluster.ok("node1", "systemctl", "start", "base.service")
-        time.sleep(1)
-        assert cluster.active("user.service") == []
-
-
 def test_a_provider_that_is_stopped_in_its_start_has_not_done_its_work(cluster: Cluster) -> None:
     provider = f"[X-Synod]\nNodes=node1\n{SERVICE}Type=notify\n"
     user = f"[X-Synod]\nNodes=node2\nRequires=unready.service\nAfter=unready.service\n{SERVICE}"

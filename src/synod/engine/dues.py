@@ -17,8 +17,9 @@ from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.keeper import Keeper
 from synod.engine.memos import Memos
+from synod.engine.proposals import Proposals
 from synod.model.memo import BLANK, Memo
-from synod.model.unit import due_of
+from synod.model.unit import DRAIN, due_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long a unit that has not run here waits without a target: most starts are over before."""
@@ -27,10 +28,13 @@ WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 class Dues:
     """The units of this node that the cluster will start when it can."""
 
-    def __init__(self, desk: Desk, barriers: Barriers, keeper: Keeper, memos: Memos) -> None:
+    def __init__(
+        self, desk: Desk, barriers: Barriers, keeper: Keeper, proposals: Proposals, memos: Memos
+    ) -> None:
         self._desk = desk
         self._barriers = barriers
         self._keeper = keeper
+        self._proposals = proposals
         self._memos = memos
         self._later: dict[UnitName, Usec] = {}
         """When units get their targets, the earliest first."""
@@ -70,14 +74,35 @@ class Dues:
 
     def _look_at(self, unit: UnitName) -> None:
         desk, target = self._desk, due_of(unit)
-        if not self._is_untouched(unit):
-            self.forget(unit)
-        if self._memos.of(target).is_owed and desk.seen(target).is_gone:
+        is_kept = self._is_at_its_gate(unit)
+        if self._proposals.wished(unit) is not None or not (is_kept or self._is_untouched(unit)):
+            self._forget(unit)
+        is_listening = self._memos.of(target).is_owed
+        if is_listening and desk.seen(target).is_gone:
             self._hear(unit)
-        elif desk.is_settled:
+        elif desk.is_settled and not (is_listening and is_kept):
             self._follow(unit, self._due(unit))
 
-    def forget(self, unit: UnitName) -> None:
+    def job_dropped(self, unit: UnitName) -> None:
+        """Note that a start was cancelled, of which there may have been no news."""
+        if self._is_felled(unit):
+            self._forget(unit)
+
+    def _is_at_its_gate(self, unit: UnitName) -> bool:
+        """Whether somebody's start of a unit waits that has said nothing new; a wish would go with it."""
+        desk, seen = self._desk, self._desk.seen(unit)
+        is_waiting = seen.is_down and seen.job == "start" and unit not in desk.gates
+        is_same = self._memos.of(due_of(unit)).revision == desk.row(unit).revision
+        return is_waiting and is_same and not self._is_felled(unit)
+
+    def _is_felled(self, unit: UnitName) -> bool:
+        """Whether a stop of the cluster's may reach the target: PID 1 carries it through a start job."""
+        desk, spec = self._desk, self._desk.specs.get(unit)
+        if spec is None or desk.is_own_stop(unit):
+            return True
+        return self._barriers.felling.may_tell(spec.needed, desk.now)
+
+    def _forget(self, unit: UnitName) -> None:
         """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""
         if unit not in self._heard:
             self._rising.pop(unit, None)
@@ -110,7 +135,7 @@ class Dues:
     def _follow(self, unit: UnitName, due: Memo) -> None:
         desk, target = self._desk, due_of(unit)
         if due != self._rising.get(unit, self._memos.of(target)):
-            self.forget(unit)
+            self._forget(unit)
         if due == BLANK:
             self._later.pop(unit, None)
             self._lower(unit)
@@ -151,10 +176,11 @@ class Dues:
         if self._desk.is_exclusive(unit):
             self._heard[unit] = False
             self._desk.doubt(unit)  # a start may have followed
+            self._desk.doubt(DRAIN)  # a shutdown cancels a start as well (engine.restarts)
         elif self._desk.is_settled:
             if self._memos.of(due_of(unit)).revision == self._desk.row(unit).revision:
                 self._keeper.everywhere.call_off(unit)
-            self.forget(unit)
+            self._forget(unit)
 
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:
         """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
@@ -162,9 +188,10 @@ class Dues:
         for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
             seen, was = desk.seen(unit), self._memos.of(due_of(unit))
             is_stopping = seen.job == "stop" or desk.is_own_stop(unit)
-            if not desk.is_settled or desk.is_in_doubt(unit) or seen.is_unclear or is_stopping:
+            is_unread = desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN) or seen.is_unclear
+            if not desk.is_settled or is_unread or is_stopping:
                 continue
-            if self._due(unit).begun == was.begun != EPOCH_NONE:
+            if self._due(unit).begun == was.begun != EPOCH_NONE and desk.seen(DRAIN).is_up:
                 self._heard[unit] = True
                 yield unit, was.revision
             else:
@@ -173,5 +200,5 @@ class Dues:
     def said(self, unit: UnitName) -> None:
         """Note that there is no more to do about a stop."""
         del self._heard[unit]
-        self.forget(unit)
+        self._forget(unit)
         self._desk.touch([unit])

@@ -131,7 +131,7 @@ class Holds:
 
         A start of the keeper's that leaves nothing behind is told by the unit's release.
         """
-        self._dues.forget(unit)
+        self._dues.job_dropped(unit)
         is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
         if is_said and not self._desk.is_own_stop(unit):
             self._keeper.replaced[unit] = Usec(self._desk.now + COMMIT_USEC)

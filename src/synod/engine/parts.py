@@ -86,7 +86,7 @@ class Parts:
         self.clients: Final = Clients(
             desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept
         )
-        self.dues: Final = Dues(desk, self.barriers, self.keeper, kept)
+        self.dues: Final = Dues(desk, self.barriers, self.keeper, self.proposals, kept)
         self.holds: Final = Holds(
             desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts,
             self.ends, self.dues,
