@@ -199,6 +199,17 @@ def test_an_instance_that_was_started_without_its_group_comes_back_with_its_prov
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
 
 
+def test_the_next_agent_knows_that_as_well() -> None:
+    world = held_instance()
+    systemctl(world, "b", "stop", "db")
+    world.run(SEC)
+    world["c"].kill_agent()
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
+
+
 def test_an_instance_that_was_started_without_its_group_is_a_requisite() -> None:
     assert systemctl(held_instance(), "a", "start", "app").status == 0
 

@@ -258,6 +258,7 @@ def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
     memos = {
         "db.service": Memo(revision=7, ending=ending),
         "web.service": Memo(cause="db.service", is_owed=True, begun=5),
+        "app.service": Memo(overruled=(("db@a:b.service", 3), ("all.target", 0))),
         "synod-gate@web.service.service": Memo(revision=8, is_said=True, until=90_000_000),
     }
     for unit, memo in memos.items():
@@ -270,6 +271,7 @@ def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
 @pytest.mark.parametrize(
     "text",
     ["", "revision=-1\ncause=db.service\n", "revision=0\ncause=../db\n", "revision=0\nending=xy\n",
+     "revision=0\noverruled=db.service ../3 db.service/-1\n",
      "revision=0\nending=940c\n", "revision=0\nending=940ea161aa64622e73657276696365a174\n"],
 )  # fmt: skip
 def test_a_damaged_memo_says_that_nothing_was_done(files, paths, text):

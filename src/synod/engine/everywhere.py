@@ -47,6 +47,9 @@ class Everywhere:
         """With whom each had gone down at the last look."""
         self._by_hand = {unit: memo.revision for unit, memo in memos.of_subjects.items() if memo.is_said}
         """Instances that somebody has started since a word that they are to stop, with its revision."""
+        for unit, memo in memos.of_subjects.items():
+            if memo.overruled:
+                desk.claims.overruled[unit] = list(memo.overruled)
 
     def look(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
@@ -172,6 +175,7 @@ class Everywhere:
             cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
             is_owed=unit in self.owed or (known.is_owed and is_starting),
             is_said=self._by_hand.get(unit) == desk.row(unit).revision,
+            overruled=tuple(desk.claims.overruled.get(unit, ())),
         )
         self._memos.leave(unit, memo)
 

@@ -38,6 +38,8 @@ class Memo:
     """
     until: Usec = _LONG_AGO
     """When a gate has waited long enough, by CLOCK_BOOTTIME."""
+    overruled: tuple[tuple[UnitName, int], ...] = ()
+    """Of an instance: the items of Row.held in spite of which somebody has started it here."""
 
 
 BLANK: Final = Memo()
@@ -46,9 +48,10 @@ BLANK: Final = Memo()
 def format_memo(memo: Memo) -> str:
     """Return lines of KEY=VALUE; the ending is the log's entry, in hexadecimal."""
     ending = encode_command(memo.ending).hex() if memo.ending is not None else ""
+    overruled = " ".join(f"{cause}/{revision}" for cause, revision in memo.overruled)
     return (
         f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
-        f"begun={memo.begun}\nsaid={memo.is_said:d}\nuntil={memo.until}\n"
+        f"begun={memo.begun}\nsaid={memo.is_said:d}\nuntil={memo.until}\noverruled={overruled}\n"
     )
 
 
@@ -66,7 +69,13 @@ def parse_memo(text: str) -> Memo:
         begun=Epoch(int(begun)) if begun.isdecimal() else _NO_EPOCH,
         is_said=fields.get("said") == "1",
         until=Usec(int(until)) if until.isdecimal() else _LONG_AGO,
+        overruled=_overruled(fields.get("overruled", "")),
     )
+
+
+def _overruled(words: str) -> tuple[tuple[UnitName, int], ...]:
+    items = (word.partition("/") for word in words.split())
+    return tuple((UnitName(name), int(at)) for name, _, at in items if is_unit_name(name) and at.isdecimal())
 
 
 def _ending(digits: str) -> Release | None:

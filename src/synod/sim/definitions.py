@@ -240,5 +240,5 @@ def put_memo(run: dict[str, int], unit: UnitName, memo: Memo) -> None:
 
 def memos_of(run: dict[str, int]) -> dict[UnitName, Memo]:
     """Return the memos that an earlier agent left in /run/synod."""
-    found = [path.split("/") for path in run if path.startswith(MEMO)]
+    found = [path.split("/", 2) for path in run if path.startswith(MEMO)]
     return {UnitName(unit): parse_memo(text) for _, unit, text in found}
