@@ -77,6 +77,14 @@ def test_one_thing_is_in_the_way(events: tuple[str, ...], db: str, otherwise: st
     assert found[1] == [otherwise]
 
 
+def test_a_drain_is_not_in_the_way_of_what_is_left_alone() -> None:
+    made = stage("ticket grant north", "start db.service", "up db.service b", db="Ticket=north", nodes="b")
+    made.unit(annotate(DB, ["Ticket=north", "Manage=no"]))
+    for event in "ticket revoke north", "lost b", "drain b":
+        made.happen(event.split())
+    assert ask(made, DB) == ("b", ["b were online"], [""])
+
+
 def test_what_a_unit_needs_is_what_is_in_its_way() -> None:
     made = stage("drain a", "start web.service", db="Nodes=a", web="Requires=db.service")
     assert ask(made, WEB) == ("b", ["a were not drained"], ["synodctl undrain a"])

@@ -85,7 +85,7 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
     spec = row.spec
     if spec is None:
         return
-    yield from _machine(node, spec)
+    yield from _machine(node, row, spec)
     if row.grant_on(name) is not None:
         return  # it runs there, or would go on as soon as the node is back
     yield from _annotation(spec, node)
@@ -111,11 +111,12 @@ def at_home(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Way
     )
 
 
-def _machine(node: NodeRow, spec: UnitSpec) -> Iterator[Ways]:
+def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
     """Yield what keeps units off a node, whatever they are."""
     if node.state is not NodeState.ONLINE:
         yield (remedies.bring_back(node),)
-    if node.is_drained and spec.is_exclusive:
+    stays = row.is_left_alone and row.grant_on(node.name) is not None
+    if node.is_drained and spec.is_exclusive and not stays:
         yield (remedies.undrain(node.name),)
     if node.role is RoleWish.WITNESS:
         yield ()
