@@ -101,6 +101,10 @@ class Barriers:
         """Whether a provider on this node is about to go down."""
         return unit in self._own
 
+    def is_awaited(self, unit: UnitName) -> bool:
+        """Whether a unit's barrier is raised, and something has yet to go down for it."""
+        return unit in self._own and not self._own[unit].is_answered
+
     def is_for_a_restart(self, unit: UnitName) -> bool:
         """Whether a unit's barrier is raised, and not for a stop."""
         return unit in self._own and self._own[unit].is_restart

@@ -215,7 +215,7 @@ class Clients:
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
         match one.request:
             case StopUnits():
-                if not self._desk.row(one.unit).grants and not self._readiness.is_up(one.unit):
+                if self._is_stopped(one.unit):
                     self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
             case Place() if self.call_offs.is_unsure(one):
@@ -240,6 +240,13 @@ class Clients:
                 self._pronounce(one, verdict or self._judge.verdict(one.unit, overruled=one.overrules))
             case Want():
                 one.is_resting = True
+
+    def _is_stopped(self, unit: UnitName) -> bool:
+        """Whether a unit is down, and so is what needs it and had run on after its end."""
+        desk = self._desk
+        users = map(desk.row, desk.state.edges.needed_by.get(unit, ()))
+        is_used = any(row.is_seen_up and desk.holder(row.unit) == unit for row in users)
+        return not desk.row(unit).grants and not self._readiness.is_up(unit) and not is_used
 
     def _pronounce(self, one: Waiting, verdict: Verdict) -> None:
         row = self._desk.row(one.unit)

@@ -13,6 +13,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.along import Along
 from synod.engine.barriers import Barriers
 from synod.engine.desk import Desk
 from synod.engine.dues import Dues
@@ -38,7 +39,7 @@ class Holds:
 
     def __init__(
         self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals,
-        memos: Memos, restarts: Restarts, ends: Ends, dues: Dues,
+        memos: Memos, restarts: Restarts, ends: Ends, dues: Dues, along: Along,
     ) -> None:  # fmt: skip
         self._desk = desk
         self._barriers = barriers
@@ -49,6 +50,7 @@ class Holds:
         self._restarts = restarts
         self._ends = ends
         self._dues = dues
+        self._along = along
         said = (name for name, memo in memos.kept.items() if memo.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
@@ -88,6 +90,7 @@ class Holds:
         for unit, revision in self._dues.take_ended():
             self._keeper.only_here[unit] = revision
             self._commit(unit, revision, partial(self._dues.said, unit))
+        self._along.look()
         for hold in [hold for hold in self._said if self._is_over(hold)]:
             del self._said[hold]
             self._memos.leave(hold, BLANK)
@@ -124,6 +127,8 @@ class Holds:
         else:
             if request.is_restart or self._judge.is_stopped_by_a_dependency(unit):
                 self._ends.expect(unit)
+            if request.is_restart:
+                self._along.note(request)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:

@@ -5,6 +5,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
+from synod.engine.along import Along
 from synod.engine.barriers import Barriers
 from synod.engine.clients import Clients
 from synod.engine.desk import Desk
@@ -89,7 +90,7 @@ class Parts:
         self.dues: Final = Dues(desk, self.barriers, self.keeper, self.proposals, kept)
         self.holds: Final = Holds(
             desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts,
-            self.ends, self.dues,
+            self.ends, self.dues, Along(desk, self.readiness, self.barriers, self.proposals),
         )  # fmt: skip
         self.orders: Final = Orders(desk, self.readiness)
         self.farewell: Final = self._farewell(desk, ledger, log)

@@ -352,7 +352,7 @@ class ClusterState:
             return Change(refusal=f"'{command.unit}' is needed")
         wishes = self._wishes(index)
         if command.desired is Desired.STOPPED:
-            wishes.stop(command.unit, is_called_off=command.is_called_off)
+            wishes.say_stop(command.unit, is_called_off=command.is_called_off)
         elif refusal := wishes.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
         wishes.settle()

@@ -103,7 +103,8 @@ class Wishes:
 
     def let_go(self, units: Collection[UnitName]) -> None:
         """Hold nothing any more that went down with units: their next end may be of another kind."""
-        for name in self._companions(units, lambda _: True):
+        needing = [name for unit in units for name in self._edges.needed_by.get(unit, ())]
+        for name in (*self._companions(units, lambda _: True), *needing):
             row = self._rows.get(name, Row(unit=name))
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
@@ -113,6 +114,20 @@ class Wishes:
         """Stop what conflicts with units that are to start."""
         for rival in [rival for name in units for rival in self._rivals(name)]:
             self.stop(rival)
+
+    def say_stop(self, unit: UnitName, *, is_called_off: bool) -> None:
+        """Stop a unit on somebody's word: PID 1 carries out that job even if the unit is down.
+
+        What requires one that has ended has run on. No barrier will stop that now, so it is held.
+        """
+        row = self._rows[unit]
+        is_free = row.spec is not None and not row.spec.is_exclusive
+        has_ended = row.is_seen_gone if is_free else row.failure is not None and not row.grants
+        self.stop(unit, is_called_off=is_called_off)
+        if has_ended and not is_called_off:
+            users = (self._rows[name] for name in self._edges.needed_by.get(unit, ()))
+            needing = (one for one in users if one.spec is not None and unit in one.spec.needed)
+            self._hold([one.unit for one in needing if _may_run(one)], row)
 
     def stop(self, unit: UnitName, *, is_called_off: bool = False) -> None:
         """Want a unit down, and hold what goes down with it, unless only a start is called off."""

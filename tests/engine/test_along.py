@@ -1,0 +1,188 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A unit runs on after the end of what it requires; then that is stopped, or another provider restarted."""
+
+import pytest
+from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
+
+from synod.engine.requests import StartUnits, StopUnits
+from synod.model.command import Desired
+from synod.sim.world import World
+
+BOTH = pytest.mark.parametrize("instances", [1, None])
+
+
+def running(instances: int | None = 1, caches: int | None = 1, **keys: object) -> World:
+    """Return a cluster with web on c, which requires db on a and cache on b unless ``keys`` differ."""
+    web = on("web", "c", after="db cache", instances=instances, **({"requires": "db cache"} | keys))
+    world = cluster(on("db", "a"), on("cache", "b", failure_limit=0, instances=caches), web)
+    world.run(3 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    return world
+
+
+def crash_cache(world: World) -> World:
+    world["b"].services.crash(u("cache"))
+    world.run(SEC)
+    assert places(world) == ("a", "", "c")
+    return world
+
+
+def places(world: World) -> tuple[str, ...]:
+    return tuple(where(world, name) for name in ("db", "cache", "web"))
+
+
+def at_rest(world: World) -> tuple[str, ...]:
+    world.run(8 * SEC)
+    return places(world)
+
+
+def stop(world: World, name: str) -> None:
+    assert synodctl(world, "a", StopUnits(unit=u(name), is_waiting=True)).status == 0
+
+
+@pytest.mark.parametrize("caches", [1, None])
+@BOTH
+def test_a_restart_starts_what_its_dependants_require(instances: int, caches: int) -> None:
+    world = crash_cache(running(instances, caches))
+    assert systemctl(world, "a", "restart", "db").status == 0
+    assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", "b", "c"), 2)
+
+
+def test_at_any_remove() -> None:
+    app = on("app", "c", requires="web cache", after="web cache")
+    cache = on("cache", "b", failure_limit=0)
+    world = cluster(on("db", "a"), cache, on("web", "c", requires="db", after="db"), app)
+    systemctl(world, "c", "start", "app")
+    systemctl(crash_cache(world), "a", "restart", "db")
+    assert (at_rest(world), where(world, "app")) == (("a", "b", "c"), "c")
+
+
+def test_it_is_started_when_they_are_down() -> None:
+    world = crash_cache(running())
+    behave(world, "web", stop_usec=2 * SEC)
+    world.systemctl("a", "restart", u("db"))
+    world.run(1900 * MSEC)
+    assert not row(world, "cache").is_wanted
+    assert at_rest(world) == ("a", "b", "c")
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_and_what_they_want(is_stopped: bool) -> None:
+    world = running(requires="db", wants="cache")
+    _ = stop(world, "cache") if is_stopped else crash_cache(world)
+    systemctl(world, "a", "restart", "db")
+    assert at_rest(world) == ("a", "b", "c")
+
+
+@pytest.mark.parametrize(
+    ("keys", "cache"), [({"requires": "db cache"}, "b"), ({"requires": "db", "wants": "cache"}, "")]
+)
+def test_after_a_crash_with_restart_only_what_they_require(keys: dict[str, str], cache: str) -> None:
+    world = crash_cache(running(**keys))
+    behave(world, "db", restart_usec=100 * MSEC)
+    world["a"].services.crash(u("db"))
+    assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", cache, "c"), 2)
+
+
+def test_what_has_gone_down_with_another_unit_is_started_too() -> None:
+    web = on("web", "c", requires="db", wants="cache", after="db")
+    world = cluster(on("db", "a"), on("cache", "b", part_of="group"), on("group", "b"), web)
+    for node, verb, name in ("b", "start", "group"), ("c", "start", "web"), ("b", "stop", "group"):
+        systemctl(world, node, verb, name)
+    assert at_rest(world) == ("a", "", "c")
+    systemctl(world, "a", "restart", "db")
+    assert at_rest(world) == ("a", "b", "c")
+
+
+@pytest.mark.parametrize("state", ["done", "left alone", "starting"])
+def test_no_word_is_said_on_a_unit_that_is(state: str) -> None:
+    cache = on("cache", "b", is_managed=state != "left alone")
+    world = cluster(on("db", "a"), cache, on("web", "c", requires="db", wants="cache", after="db"))
+    behave(world, "cache", is_brief=state == "done", start_usec=60 * SEC if state == "starting" else MSEC)
+    world.systemctl("c", "start", u("web"))
+    world.run(2 * SEC)
+    if state == "left alone":
+        world["b"].services.crash(u("cache"))
+    before = at_rest(world), row(world, "cache").revision
+    systemctl(world, "a", "restart", "db")
+    assert (at_rest(world), row(world, "cache").revision) == before == (("a", "", "c"), before[1])
+
+
+def test_nor_on_the_one_that_restarts() -> None:
+    """It would start the instances of other nodes."""
+    world = cluster(on("db", "a", "b", instances=None), on("web", "c", requires="db", after="db"))
+    for node, verb, name in ("c", "start", "web"), ("b", "stop", "db"), ("a", "restart", "db"):
+        systemctl(world, node, verb, name)
+        world.run(2 * SEC)
+    assert (places(world), world["c"].services.runs(u("web"))) == (("a", "", "c"), 2)
+
+
+def test_nothing_is_started_for_a_dependant_that_is_down() -> None:
+    world = crash_cache(running())
+    stop(world, "web")
+    systemctl(world, "a", "restart", "db")
+    assert at_rest(world) == ("a", "", "")
+
+
+def test_nor_for_one_that_another_instance_carries() -> None:
+    web = on("web", "c", requires="db cache", after="db cache")
+    world = cluster(on("db", "a", "b", instances=2), on("cache", "b", failure_limit=0), web)
+    systemctl(world, "c", "start", "web")
+    becomes(world, lambda: where(world, "db") == "ab", "both run")
+    world["b"].services.crash(u("cache"))
+    world.run(SEC)
+    systemctl(world, "a", "restart", "db")
+    assert (at_rest(world), world["c"].services.runs(u("web"))) == (("ab", "", "c"), 1)
+
+
+@pytest.mark.parametrize(("name", "expected"), [("db", ("", "", "")), ("cache", ("a", "", "c"))])
+def test_a_stop_in_the_middle_of_the_restart_is_the_later_word(name: str, expected: tuple[str, ...]) -> None:
+    world = crash_cache(running(requires="db", wants="cache"))
+    behave(world, "web", stop_usec=2 * SEC)
+    world.systemctl("a", "restart", u("db"))
+    world.run(500 * MSEC)
+    _ = systemctl(world, "a", "stop", "db") if name == "db" else stop(world, name)
+    assert (at_rest(world), row(world, name).desired) == (expected, Desired.STOPPED)
+
+
+def test_a_provider_that_is_being_stopped_stays_down() -> None:
+    """Its stop waits for the agent of web, which is up for so long."""
+    web = on("web", "c", requires="db cache", after="db cache")
+    world = cluster(on("db", "a"), on("cache", "b"), web)
+    systemctl(world, "c", "start", "web")
+    world["c"].stop_agent()
+    world.synodctl("a", StopUnits(unit=u("cache"), is_waiting=False))
+    world.run(500 * MSEC)
+    world.systemctl("a", "restart", u("db"))
+    world.run(500 * MSEC)
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    assert at_rest(world) == ("a", "", "")
+
+
+@pytest.mark.parametrize("caches", [1, None])
+@BOTH
+def test_the_stop_of_what_has_failed_stops_what_requires_it(instances: int, caches: int) -> None:
+    world = crash_cache(running(instances, caches))
+    behave(world, "web", stop_usec=SEC)
+    stop(world, "cache")
+    assert places(world) == at_rest(world) == ("a", "", "")
+    assert synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=True)).status == 0
+    assert at_rest(world) == ("a", "b", "c")
+
+
+def test_not_what_has_another_one_of_several() -> None:
+    world = running(requires="", requires_any="db cache")
+    stop(crash_cache(world), "cache")
+    assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", "", "c"), 1)
+
+
+@BOTH
+def test_the_next_failure_of_an_instance_stops_nothing(instances: int) -> None:
+    """It was started by hand, so the word that it is to stop is still the last one in the log."""
+    world = crash_cache(running(instances, None))
+    stop(world, "cache")
+    systemctl(world, "b", "start", "cache")
+    assert at_rest(world) == ("a", "b", "c")
+    assert at_rest(crash_cache(world)) == ("a", "", "c")
