@@ -32,7 +32,9 @@ class Course:
     skipped that a moment before: at boot, or when the unit ran elsewhere, nothing waits.
     """
     has_begun: bool = False
-    """Whether it was seen on its way up or down in this try: then it has no hold that would tell."""
+    """Whether it was seen on its way up or down in this try, where no hold would tell of that; or up behind
+    a closed gate, which looks as if it had never been started.
+    """
     word: int = 0
     """The entry of the last stop that this node has heard of, or a later one."""
     was_up: bool = False
@@ -56,7 +58,8 @@ class Course:
         is_moving = seen.active in MOVING_STATES
         self.was_moving = self.was_moving or is_moving
         is_free = self.was_tried and not self.was_shut and not seen.is_up
-        self.has_begun = is_free and (self.has_begun or is_moving)
+        is_shut_in = self.was_tried and self.was_shut and seen.is_up
+        self.has_begun = is_shut_in or (is_free and (self.has_begun or is_moving))
 
     def has_failed(self, seen: LocalUnit) -> bool:
         """Whether a unit that is down failed in this try: a start that is skipped leaves an old failure."""

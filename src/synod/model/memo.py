@@ -31,7 +31,7 @@ class Memo:
     ending: Release | None = None
     """How it ended by itself, until the log has that."""
     begun: Epoch = _NO_EPOCH
-    """The grant under which it is on its way up or down, or is due."""
+    """The grant under which it is on its way up or down, runs behind a closed gate, or is due."""
     is_said: bool = False
     """Whether the log has all that a gate or a hold wishes for. Of an instance: whether somebody has started
     it here since the word that it is to stop.
