@@ -154,3 +154,83 @@ def test_what_requires_a_provider_and_is_bound_to_it_keeps_no_mirror() -> None:
     world["b"].services.crash(u("db"))
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "web").answer == "done"
+
+
+def beside_an_instance(instances: int | None) -> World:
+    """Return a cluster in which db has crashed; on c that has stopped web, and an instance runs on."""
+    each = on("each", "c", requires="db", after="db", instances=None)
+    web = on("web", "c", binds_to="db", after="db", instances=instances)
+    world = cluster(on("db", "b", failure_limit=0), each, web)
+    for name in ("each", "web"):
+        systemctl(world, "c", "start", name)
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    assert (where(world, "each"), where(world, "web")) == ("c", "")
+    return world
+
+
+@pytest.mark.parametrize("failures", [0, 1])
+@pytest.mark.parametrize("instances", [1, None])
+def test_what_is_bound_can_be_started_behind_a_mirror_that_has_to_stay(
+    instances: int | None, failures: int
+) -> None:
+    world = beside_an_instance(instances)
+    behave(world, "db", failures=failures)
+    answers = [systemctl(world, "c", "start", "web").answer for _ in range(failures + 1)]
+    assert answers == ["dependency"] * failures + ["done"]
+    world.run(3 * SEC)
+    runs = [world["c"].services.runs(u(name)) for name in ("each", "web")]
+    assert (where(world, "db"), where(world, "web"), runs) == ("b", "c", [1, 2])
+    world["b"].services.crash(u("db"))
+    world.run(SEC)
+    assert (where(world, "each"), where(world, "web")) == ("c", "")
+
+
+def test_a_bound_target_that_was_left_up_stands_for_no_run() -> None:
+    """Else the provider's next one would look like an end that this node has missed."""
+    world = beside_an_instance(1)
+    for node, verb, name in ("b", "start", "db"), ("c", "stop", "web"):
+        systemctl(world, node, verb, name)
+        world.run(SEC)
+    world["b"].services.crash(u("db"))
+    world.run(SEC)
+    assert systemctl(world, "c", "start", "web").answer == "done"
+    world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 3)
+
+
+@pytest.mark.parametrize("key", ["binds_to", "stop_propagated_from"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_new_agent_restarts_nothing_for_a_provider_that_runs_behind_a_closed_gate(
+    instances: int | None, key: str
+) -> None:
+    """It took only what had an open gate for up, until its first look."""
+    web = on("web", "c", requires="db", after="db", instances=instances, failure_limit=0)
+    world = cluster(on("db", "b", failure_limit=0), web, on("app", "c", after="web", **{key: "web"}))
+    for name in ("web", "app"):
+        systemctl(world, "c", "start", name)
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    world["c"].kill_agent()
+    world.run(5 * SEC)
+    assert (where(world, "app"), world["c"].services.runs(u("app"))) == ("c", 1)
+    world["c"].services.crash(u("web"))
+    world.run(SEC)
+    assert where(world, "app") == ""
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_new_agent_stops_what_is_bound_to_a_provider_that_has_ended_on_its_node(instances: int) -> None:
+    web = on("web", "c", requires="db", after="db", instances=instances, failure_limit=0)
+    world = cluster(on("db", "b", failure_limit=0), web, on("app", "c", stop_propagated_from="web"))
+    for name in ("web", "app"):
+        systemctl(world, "c", "start", name)
+    world["b"].services.crash(u("db"))
+    world.run(3 * SEC)
+    world["c"].kill_agent()
+    world["c"].services.crash(u("web"))
+    world.run(3 * SEC)
+    assert (where(world, "app"), world["c"].services.show(bound_of(u("web"))).is_up) == ("", False)
+    systemctl(world, "b", "start", "db")
+    world.run(3 * SEC)
+    assert where(world, "web") == "", "its failure was taken for a start that is still to come"

@@ -48,8 +48,10 @@ class Exports:
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
         is_told = self._readiness.exported(unit) and unit in self._judged
         is_going = is_going or (self._is_about_to_stop(unit) and not is_told)
-        if desk.is_settled:
+        if desk.is_settled and unit not in self._judged:
             self._judged[unit] = None
+            if unit in desk.state.edges.named_by or unit in desk.state.edges.bound_by:
+                desk.touch([unit])  # its mirrors have waited for that
         is_up = is_ours and is_held and seen.is_up and not is_going
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
@@ -57,6 +59,10 @@ class Exports:
             self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
         if seen.is_gone:
             self._barriers.lower(unit)
+
+    def is_known(self, unit: UnitName) -> bool:
+        """Whether readiness is right about this node's copy of a unit: a new agent has to look first."""
+        return unit in self._judged or unit not in self._desk.specs
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
         """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""

@@ -13,6 +13,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.desk import Desk
 from synod.engine.effects import RemoveUp, WriteUp
+from synod.engine.exports import Exports
 from synod.engine.memos import Memos
 from synod.engine.readiness import Readiness
 from synod.model.memo import BLANK, Memo
@@ -26,10 +27,12 @@ class Mirrors:
     """Up files and mirror targets, driven by readiness and by who needs them here."""
 
     def __init__(
-        self, desk: Desk, readiness: Readiness, barriers: Barriers, known: tuple[UnitName, ...], memos: Memos
-    ) -> None:
+        self, desk: Desk, readiness: Readiness, exports: Exports, barriers: Barriers,
+        known: tuple[UnitName, ...], memos: Memos,
+    ) -> None:  # fmt: skip
         self._desk = desk
         self._readiness = readiness
+        self._exports = exports
         self._barriers = barriers
         self._memos = memos
         self._files: dict[UnitName, None] = dict.fromkeys(known)
@@ -50,7 +53,8 @@ class Mirrors:
 
     def look(self, provider: UnitName) -> None:
         """Bring the mirrors of one provider in line, once it is known who needs them here."""
-        if not self._desk.is_settled or not self._desk.are_units_read or provider in self._busy:
+        is_known = self._desk.is_settled and self._desk.are_units_read and self._exports.is_known(provider)
+        if not is_known or provider in self._busy:
             return
         users = self._users(provider)
         is_behind = self._has_missed_an_end(provider)
@@ -71,8 +75,7 @@ class Mirrors:
         if is_sure and needs_mirror:
             self._bring_up(provider, mirrored)
         elif not is_up and bound.active == "active" and not self._is_barred(provider):
-            self._pause_bound(provider)
-            self._run("stop", provider, bound.unit)
+            self._unbind(provider, users, is_behind=is_behind)
         elif not is_up and mirror.is_up and bound.is_gone and self._is_in_the_way(provider, users):
             self._run("stop", provider, mirror.unit)
         elif not needs_mirror and not mirror.is_gone:
@@ -86,11 +89,15 @@ class Mirrors:
         """
         if provider in self.awaited or self._is_barred(provider) or self._desk.row(provider).is_done:
             return False
-        specs = (self._desk.specs[name] for name in users)
-        free = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
-        staying = [spec.unit for spec in free if provider in spec.requires]
+        staying = self._staying(provider, users)
         # For them alone it is never in the way, and its stop might cancel a start that has not shown yet.
         return not staying or (staying != users and not any(map(self._is_alive, staying)))
+
+    def _staying(self, provider: UnitName, users: list[UnitName]) -> list[UnitName]:
+        """List the users that outlive a crash of the provider, and would go down with its mirror."""
+        specs = (self._desk.specs[name] for name in users)
+        free = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
+        return [spec.unit for spec in free if provider in spec.requires]
 
     def _has_missed_an_end(self, provider: UnitName) -> bool:
         """Note for which run of a provider the bound target stands; return whether another one is up.
@@ -136,13 +143,29 @@ class Mirrors:
             if not self._desk.seen(bound_of(provider)).is_gone:
                 self._run("stop", provider, bound_of(provider))
 
-    def _pause_bound(self, provider: UnitName) -> None:
-        for name in self._users(provider):
-            if self._binds(name, provider) and not self._desk.seen(name).is_gone:
+    def _unbind(self, provider: UnitName, users: list[UnitName], *, is_behind: bool) -> None:
+        """Stop the bound target of a provider that is down, and what is bound.
+
+        Behind a mirror that has to stay, the target comes up with every start of such a unit. Its stop would
+        cancel that start, which is safe at its gate and asks for the provider there.
+        """
+        bound = [name for name in users if self._binds(name, provider)]
+        is_kept = not is_behind and any(map(self._is_alive, self._staying(provider, users)))
+        if is_kept and all(map(self._is_shut_out, bound)):
+            self._memos.leave(bound_of(provider), BLANK)
+            return
+        for name in bound:
+            if not self._desk.seen(name).is_gone:
                 self._barriers.paused[name] = provider
                 # Not by the target alone: it carries no job to what could run without the provider, and an
                 # agent that is started anew could not tell from it whose stop this was.
                 self._desk.stop(name)
+        self._run("stop", provider, bound_of(provider))
+
+    def _is_shut_out(self, unit: UnitName) -> bool:
+        """Whether a unit is down, or waits at its closed gate."""
+        desk = self._desk
+        return desk.seen(unit).is_still and not desk.may_be_starting(unit) and unit not in desk.passed
 
     def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop again what ran on after it was to go down with the provider; not what was started anew."""

@@ -75,13 +75,14 @@ class Parts:
         self.barriers: Final = Barriers(desk, self.readiness, ledger)
         self.judge: Final = Judge(desk, self.readiness, self.barriers)
         kept = Memos(desk, memos)
-        self.mirrors: Final = Mirrors(desk, self.readiness, self.barriers, up_files, kept)
+        exports = Exports(desk, self.readiness, self.barriers)
+        self.mirrors: Final = Mirrors(desk, self.readiness, exports, self.barriers, up_files, kept)
         self.drift: Final = Drift(desk, self.proposals)
         self.strays: Final = Strays(desk, self.proposals)
+        turns = Turns(desk, self.proposals)
         self.keeper: Final = Keeper(
-            desk, Exports(desk, self.readiness, self.barriers), self.barriers, self.judge, self.proposals,
-            self.strays, Turns(desk, self.proposals), gates, kept,
-        )  # fmt: skip
+            desk, exports, self.barriers, self.judge, self.proposals, self.strays, turns, gates, kept
+        )
         self.ends: Final = Ends(desk, self.proposals, kept)
         self.patience: Final = Patience(desk, self.judge)
         self.clients: Final = Clients(
@@ -105,11 +106,7 @@ class Parts:
         )  # fmt: skip
         self.tiebreak: Final = TieBreak(desk, ledger, self.vigil, self.fencing, log.peer_off)
         self.duty: Final = Duty(desk, self.proposals, log.change_members)
-        self.front: Final = Front(
-            desk, self.proposals, self.judge, self.clients, self.holds, self.orders, self.farewell,
-            self.fencing, self.tiebreak, lambda: ledger.quorate,
-            lambda name: name in ledger.voters or name in ledger.learners,
-        )  # fmt: skip
+        self.front: Final = self._front(desk, ledger)
         self.ticking: Final[tuple[Ticking, ...]] = (
             self.proposals, self.barriers, self.mirrors, self.patience, self.clients, self.holds,
             self.orders, self.farewell, self.reporter, self.resets, self.lease, self.dues,
@@ -119,6 +116,13 @@ class Parts:
         return Farewell(
             desk, self.proposals, log.hand_over, lambda: desk.me in ledger.electors,
             lambda: self.keeper.is_holding, lambda: log.is_needed,
+        )  # fmt: skip
+
+    def _front(self, desk: Desk, ledger: LogCore) -> Front:
+        return Front(
+            desk, self.proposals, self.judge, self.clients, self.holds, self.orders, self.farewell,
+            self.fencing, self.tiebreak, lambda: ledger.quorate,
+            lambda name: name in ledger.voters or name in ledger.learners,
         )  # fmt: skip
 
     @property
