@@ -16,7 +16,7 @@ from scenario import SEC, cluster, on, synodctl, systemctl, u, where
 from synod.engine.requests import StartUnits, StopUnits
 from synod.sim.clock import Dice
 
-HOMES: Final = {"db": "a", "web": "b", "app": "c"}
+UNITS: Final = ("db", "web", "app")
 PULLS: Final = ("requires", "binds_to", "wants")
 NEEDS: Final = ("requires", "binds_to", "requisite")
 STOPS: Final = (*NEEDS, "part_of", "stop_propagated_from")
@@ -40,12 +40,13 @@ class Edge:
 class Mixture:
     """A cluster, and what is known of its units between two commands."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, nodes: str) -> None:
+        self.homes = dict(zip(UNITS, nodes, strict=True))
         dice = self.dice = Dice("mixture", seed)
-        pairs = [pair for pair in itertools.combinations(HOMES, 2) for _ in range(dice.below(3))]
+        pairs = [pair for pair in itertools.combinations(UNITS, 2) for _ in range(dice.below(3))]
         self.edges = [Edge(unit, KEYS[dice.below(len(KEYS))], other) for other, unit in pairs]
-        self.everywhere = [name for name in HOMES if dice.below(3) == 0]
-        specs = (on(name, home, **self._keys(name)) for name, home in HOMES.items())
+        self.everywhere = [name for name in UNITS if dice.below(3) == 0]
+        specs = (on(name, home, **self._keys(name)) for name, home in self.homes.items())
         self.world = cluster(*specs, seed=seed)
         self.world.run(3 * SEC)
         self.waiting = set[str]()
@@ -61,16 +62,16 @@ class Mixture:
 
     def __str__(self) -> str:
         edges = ", ".join(f"{edge.unit} {edge.key} {edge.other}" for edge in self.edges)
-        return f"{edges}; Instances=all: {self.everywhere}; {', '.join(self.typed)}"
+        return f"{edges}; {self.homes}; Instances=all: {self.everywhere}; {', '.join(self.typed)}"
 
     def draw(self) -> tuple[str, str]:
-        return COMMANDS[self.dice.below(len(COMMANDS))], list(HOMES)[self.dice.below(len(HOMES))]
+        return COMMANDS[self.dice.below(len(COMMANDS))], UNITS[self.dice.below(len(UNITS))]
 
     def up(self) -> set[str]:
-        return {name for name in HOMES if where(self.world, name)}
+        return {name for name in UNITS if where(self.world, name)}
 
     def runs(self) -> dict[str, int]:
-        return {name: self.world[home].services.runs(u(name)) for name, home in HOMES.items()}
+        return {name: self.world[home].services.runs(u(name)) for name, home in self.homes.items()}
 
     def below(self, units: Iterable[str], keys: Collection[str], but: Collection[str] = ()) -> set[str]:
         """Return units and what they name by keys, at any remove; not by way of ``but``."""
@@ -93,13 +94,12 @@ class Mixture:
         verb = command.split()[-1]
         is_passed_on = verb in ("stop", "restart") and self.above([name], up) != {name}
         if name not in up and (verb == "crash" or is_passed_on):
-            return command != "stop" or name not in self.crashed or name in self.everywhere
+            is_here = command == "stop" and name not in self.everywhere
+            return name not in self.crashed or not (is_here or command == "synodctl stop")
         pulled = self.below([name], PULLS) if verb in ("start", "restart") else set()
-        along = self.above([name], up) - {name} if verb == "restart" else set()
-        return any(
-            (edge.unit in along and edge.key in NEEDS) or (edge.unit in pulled and edge.key == "requisite")
-            for edge in self.edges if edge.other not in up
-        )  # fmt: skip
+        pulled |= self.below(self.above([name], up), PULLS) if verb == "restart" else set()
+        lacking = (edge for edge in self.edges if edge.key == "requisite" and edge.other not in up)
+        return any(edge.unit in pulled for edge in lacking)
 
     def _ended(self, verb: str, name: str, up: set[str]) -> set[str]:
         if verb == "crash":
@@ -108,7 +108,7 @@ class Mixture:
         return up & self.above([name], up) if verb in ("stop", "restart") else set()
 
     def _type(self, command: str, name: str) -> None:
-        world, home = self.world, HOMES[name]
+        world, home = self.world, self.homes[name]
         self.typed.append(f"{command} {name}")
         if command == "crash":
             world[home].services.crash(u(name))
@@ -128,8 +128,8 @@ class Mixture:
             return
         self._type(command, name)
         ended, now = self._ended(verb, name, up), self.up()
-        due = self.below([name], PULLS, but=up - {name}) if verb in ("start", "restart") else set()
-        due |= ended if verb == "restart" else set()
+        jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
+        due = self.below(jobs, PULLS, but=up - jobs)
         self.waiting = (self.waiting | ended) - ({name} if verb != "kill-agent" else set())
         may_come = self.below(self.waiting | due, PULLS) if due else set()
         assert (up - ended) | due <= now <= (up - ended) | due | may_come, f"{self}: up are {now}"
@@ -141,8 +141,14 @@ class Mixture:
             self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now
 
 
-@pytest.mark.parametrize("seed", [*range(30), 48, 342, 408, 516])
-def test_each_command_does_what_it_says_whatever_the_keys(seed: int) -> None:
-    mixture = Mixture(seed)
+@pytest.mark.parametrize(
+    ("seed", "nodes"),
+    [
+        *((seed, "abc") for seed in (*range(30), 48, 342, 408, 516)),
+        *zip(range(30, 42), itertools.cycle(("abb", "aab", "aba", "aaa"))),
+    ],
+)
+def test_each_command_does_what_it_says_whatever_the_keys(seed: int, nodes: str) -> None:
+    mixture = Mixture(seed, nodes)
     for _ in range(16):
         mixture.do(*mixture.draw())
