@@ -48,6 +48,17 @@ def test_a_start_that_fails_with_its_provider_stops_no_part(instances: int | Non
     assert (where(world, "app"), world["c"].services.runs(u("app"))) == ("c", 1)
 
 
+def test_what_is_part_of_an_instance_stays_down_though_the_agent_ends_right_after_the_stop() -> None:
+    world = cluster(on("web", "b", instances=None), on("app", "c", part_of="web", after="web"))
+    for node, name in ("b", "web"), ("c", "app"):
+        systemctl(world, node, "start", name)
+    world.run(SEC)
+    systemctl(world, "b", "stop", "web")
+    world["b"].kill_agent()
+    world.run(5 * SEC)
+    assert where(world, "app") == ""
+
+
 def test_what_is_part_of_an_instance_stays_down_though_the_log_hears_of_that_first() -> None:
     world = chain("binds_to", None)
     for node, name in ("b", "web"), ("c", "app"):

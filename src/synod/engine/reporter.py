@@ -183,6 +183,8 @@ class Reporter:
             self._observed[unit] = active
             is_awaited = active == "activating" and unit in desk.state.edges.before
             is_urgent = is_contested(desk, unit) or (is_awaited and not desk.is_exclusive(unit))
+            # That it was a stop, which holds its parts, the next agent could not tell.
+            is_urgent = is_urgent or (unit in self._stopped and unit in desk.state.edges.stopped_with)
             due = Usec(desk.now + (0 if is_urgent else OBSERVE_USEC))
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
 
