@@ -266,13 +266,16 @@ class StreamPool:
         """Look at all streams, and again when the first of them wants it; a new one wants nothing before."""
         loop, settings = asyncio.get_running_loop(), self.settings
         now, interval = loop.time(), self.heartbeat_usec / USEC_PER_SEC
-        wanted, self._may_check_at = now + interval, now + NEARLY * interval
+        wanted = now + interval
         try:
             for link in (*self._links.values(), *self._unconfirmed):
                 wanted = min(wanted, link.check(self.heartbeat_usec))
         finally:
             soonest = loop.time() + settings.check_usec / USEC_PER_SEC
             self._checking = loop.call_at(max(soonest, wanted), self._check)
+            # Counted back from the next look: counted from this one, the messages that make a heartbeat
+            # needless would always come a little too early. Frequent looks stay in their pace.
+            self._may_check_at = max(wanted - (1 - NEARLY) * interval, now + NEARLY * interval / 2)
 
 
 class _Outbound(asyncio.Protocol):
