@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A unit that runs on after the failure of what it requires: across nodes as on one that has no cluster."""
 
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 import pytest
 
-from .conftest import SPARES, Cluster
+from .conftest import ONE_RELEASE, SPARES, Cluster
 
 pytestmark = pytest.mark.system
 
@@ -59,3 +60,26 @@ def test_the_stop_of_what_has_failed_stops_the_user(trio: Trio) -> None:
     else:
         trio.systemctl("stop", "cache.service")
     assert trio.states() == ["active", "failed", "inactive"]
+
+
+@ONE_RELEASE
+def test_what_is_bound_beside_an_instance_that_has_run_on(cluster: Cluster) -> None:
+    """The instance keeps the mirror of its provider up, and runs behind a closed gate."""
+    here = "[X-Synod]\nNodes=node2\n"
+    files = {
+        "base.service": f"[X-Synod]\nNodes=node1\nFailureLimit=0\n{SERVICE}",
+        "each.service": f"{here}Instances=all\nRequires=base.service\nAfter=base.service\n{SERVICE}",
+        "user.service": f"{here}BindsTo=base.service\nAfter=base.service\n{SERVICE}",
+        "top.service": f"{here}BindsTo=each.service\nAfter=each.service\n{SERVICE}",
+    }
+    with cluster.units(files):
+        cluster.ok("node2", "systemctl", "start", "user.service", "top.service")
+        first = cluster.invocation("node2", "top.service")
+        cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "base.service")
+        cluster.wait(lambda: cluster.property("node2", "user.service", "SubState") == "dead", "user stops")
+        cluster.ok("node2", "systemctl", "restart", "synod.service")
+        cluster.settle()
+        time.sleep(2)  # nothing shows that the agent has looked at all units
+        assert cluster.invocation("node2", "top.service") == first
+        cluster.ok("node2", "systemctl", "start", "user.service")
+        assert [cluster.active(unit) for unit in files] == [["node1"], ["node2"], ["node2"], ["node2"]]
