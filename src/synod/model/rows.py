@@ -156,6 +156,13 @@ class Row:
         """Whether all nodes that have said something of it have said that it is down."""
         return all(map(self.has_ended_on, self.observed))
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether it is down by itself, and stays so without a further word."""
+        if self.spec is not None and not self.spec.is_exclusive:
+            return self.is_seen_gone
+        return self.failure is not None and not self.grants
+
     def has_ended_on(self, node: NodeName) -> bool:
         """Whether a node has said that it is down; of what runs everywhere, since it was asked for."""
         return self.observed.get(node) in DOWN_STATES

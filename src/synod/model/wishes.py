@@ -118,16 +118,16 @@ class Wishes:
     def say_stop(self, unit: UnitName, *, is_called_off: bool) -> None:
         """Stop a unit on somebody's word: PID 1 carries out that job even if the unit is down.
 
-        What requires one that has ended has run on. No barrier will stop that now, so it is held.
+        What requires one that has ended has run on. No barrier will stop that now, so it is held; and anew
+        by a second stop, for its node may not have heard of the first.
         """
         row = self._rows[unit]
-        is_free = row.spec is not None and not row.spec.is_exclusive
-        has_ended = row.is_seen_gone if is_free else row.failure is not None and not row.grants
+        users = (self._rows[name] for name in self._edges.needed_by.get(unit, ()))
+        needing = (one for one in users if one.spec is not None and unit in one.spec.needed)
+        left = [one.unit for one in needing if _may_run(one) and (row.has_ended or unit in one.held)]
         self.stop(unit, is_called_off=is_called_off)
-        if has_ended and not is_called_off:
-            users = (self._rows[name] for name in self._edges.needed_by.get(unit, ()))
-            needing = (one for one in users if one.spec is not None and unit in one.spec.needed)
-            self._hold([one.unit for one in needing if _may_run(one)], row)
+        if not is_called_off:
+            self._hold(left, row)
 
     def stop(self, unit: UnitName, *, is_called_off: bool = False) -> None:
         """Want a unit down, and hold what goes down with it, unless only a start is called off."""
