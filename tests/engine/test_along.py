@@ -49,6 +49,25 @@ def test_a_restart_starts_what_its_dependants_require(instances: int, caches: in
     assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", "b", "c"), 2)
 
 
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize("caches", [1, None])
+@BOTH
+def test_so_does_its_own_without_an_agent_unless_a_provider_is_stopped_meanwhile(
+    instances: int, caches: int, is_stopped: bool
+) -> None:
+    world = crash_cache(running(instances, caches))
+    world["c"].stop_agent()
+    world.run(SEC)
+    call = world.systemctl("c", "restart", u("web"))
+    if is_stopped:
+        world.synodctl("a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(SEC)
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    expected = (("", "", ""), 1) if is_stopped else (("a", "b", "c"), 0)
+    assert (at_rest(world), call.status) == expected
+
+
 def test_at_any_remove() -> None:
     app = on("app", "c", requires="web cache", after="web cache")
     cache = on("cache", "b", failure_limit=0)
@@ -170,6 +189,17 @@ def test_the_stop_of_what_has_failed_stops_what_requires_it(instances: int, cach
     assert places(world) == at_rest(world) == ("a", "", "")
     assert synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=True)).status == 0
     assert at_rest(world) == ("a", "b", "c")
+
+
+def test_a_second_stop_does_not_undo_the_first() -> None:
+    world = crash_cache(running())
+    world["c"].stop_agent()
+    world.run(SEC)
+    for _ in range(2):
+        assert synodctl(world, "a", StopUnits(unit=u("cache"), is_waiting=False)).status == 0
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent()
+    assert at_rest(world) == ("a", "", "")
 
 
 def test_not_what_has_another_one_of_several() -> None:

@@ -37,6 +37,8 @@ class Restarts:
         self._begun: dict[UnitName, Usec] = {}
         self._pulling: dict[UnitName, int] = {}
         """Those that were typed while something that they require was down, with the last entry then."""
+        self._unjudged: dict[UnitName, None] = {}
+        """Those that this agent has found under way, before it knew the log."""
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
         """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
 
@@ -49,14 +51,27 @@ class Restarts:
         desk, seen = self._desk, self._desk.seen(unit)
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
             self._begun[unit] = desk.now
-            if desk.is_settled and self._judge.is_wanting(unit):
+            if not desk.is_settled:
+                self._unjudged[unit] = None
+            elif self._judge.is_wanting(unit):
                 self._pulling[unit] = desk.state.applied
                 if self._requires_a_command(unit) and not seen.has_failed:
                     self._judge.unprepared[unit] = None
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
             self._pulling.pop(unit, None)
+            self._unjudged.pop(unit, None)
             self._judge.unprepared.pop(unit, None)
+        if unit in self._unjudged and desk.is_settled:
+            del self._unjudged[unit]
+            if self._requires_what_has_ended(unit):
+                self._pulling[unit] = 0  # any stop may be later than the restart
+
+    def _requires_what_has_ended(self, unit: UnitName) -> bool:
+        """Whether the log says so; a new agent may not have heard yet of providers that are up."""
+        spec = self._desk.row(unit).spec
+        rows = map(self._desk.row, spec.requires if spec is not None else ())
+        return any(row.has_ended and not row.is_done for row in rows)
 
     def _requires_a_command(self, unit: UnitName) -> bool:
         """Whether an exclusive unit requires something that is done: its gate would stay open."""
