@@ -186,7 +186,8 @@ def test_the_stop_of_what_has_failed_stops_what_requires_it(instances: int, cach
     world = crash_cache(running(instances, caches))
     behave(world, "web", stop_usec=SEC)
     stop(world, "cache")
-    assert places(world) == at_rest(world) == ("a", "", "")
+    assert world["c"].services.show(u("web")).is_down
+    assert at_rest(world) == ("a", "", "")
     assert synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=True)).status == 0
     assert at_rest(world) == ("a", "b", "c")
 

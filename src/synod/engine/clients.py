@@ -245,7 +245,8 @@ class Clients:
         """Whether a unit is down, and so is what needs it and had run on after its end."""
         desk = self._desk
         users = map(desk.row, desk.state.edges.needed_by.get(unit, ()))
-        is_used = any(row.is_seen_up and desk.holder(row.unit) == unit for row in users)
+        held = (row for row in users if desk.holder(row.unit) == unit)
+        is_used = any(row.is_seen_up or "deactivating" in row.observed.values() for row in held)
         return not desk.row(unit).grants and not self._readiness.is_up(unit) and not is_used
 
     def _pronounce(self, one: Waiting, verdict: Verdict) -> None:
