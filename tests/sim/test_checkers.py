@@ -361,7 +361,7 @@ def acts_on_the_replay(patch: Patch) -> None:
 
 
 def never_stops_bound_units(patch: Patch) -> None:
-    patch.setattr(Mirrors, "_pause_bound", lambda self, provider: None)
+    patch.setattr(Mirrors, "_unbind", lambda self, provider, users, is_behind: None)
     run = Mirrors._run
 
     def starts_only(self: Mirrors, verb: str, provider: UnitName, unit: UnitName) -> None:
