@@ -20,7 +20,7 @@ from synod.engine.readiness import Readiness
 from synod.engine.requests import ReleaseHold
 from synod.model.command import Desired, Wish
 from synod.model.spec import UnitSpec
-from synod.model.wishes import pulled_in
+from synod.model.wishes import is_stopped_since, pulled_in
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +83,9 @@ class Along:
 
     def _wish(self, unit: UnitName, entry: int) -> None:
         """Want a unit, unless that would undo a stop that is later than the restart."""
-        desk = self._desk
-        for row in map(desk.row, pulled_in(desk.state.rows, unit)):
-            is_later = row.desired is Desired.STOPPED and row.revision > entry
-            if is_later or self._proposals.wished(row.unit) is Desired.STOPPED:
-                return
+        desk, rows = self._desk, self._desk.state.rows
+        under_way = map(self._proposals.wished, pulled_in(rows, unit))
+        if is_stopped_since(rows, unit, entry) or Desired.STOPPED in under_way:
+            return
         wish = Wish(unit=unit, desired=Desired.STARTED, node=desk.me, revision=desk.row(unit).revision)
         self._proposals.put(wish, lambda _: None)

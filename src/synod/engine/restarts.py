@@ -20,7 +20,7 @@ from synod.engine.verdict import Judge
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired
 from synod.model.unit import DRAIN, RESTART_JOBS, LocalUnit, hold_of
-from synod.model.wishes import pulled_in
+from synod.model.wishes import is_stopped_since
 
 
 class Restarts:
@@ -99,10 +99,7 @@ class Restarts:
     def pulls(self, unit: UnitName) -> bool:
         """Whether a restart has to wish for what its unit requires, and would undo no later stop."""
         entry = self._pulling.get(unit)
-        if entry is None:
-            return False
-        rows = map(self._desk.row, pulled_in(self._desk.state.rows, unit))
-        return not any(row.desired is Desired.STOPPED and row.revision > entry for row in rows)
+        return entry is not None and not is_stopped_since(self._desk.state.rows, unit, entry)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""

@@ -35,6 +35,12 @@ def pulled_in(rows: Rows, unit: UnitName) -> list[UnitName]:
     return list(found)
 
 
+def is_stopped_since(rows: Rows, unit: UnitName, entry: int) -> bool:
+    """Whether a start of the unit would undo a stop that came after an entry of the log."""
+    reached = (rows[name] for name in pulled_in(rows, unit))
+    return any(row.desired is Desired.STOPPED and row.revision > entry for row in reached)
+
+
 def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
     """Name a unit with which this one went down, and is to come back; ``but`` are items of Row.held."""
     row = rows.get(unit)
