@@ -2,8 +2,8 @@
 """What one entry makes of what is wanted: the dependencies of systemd.unit(5) that the log decides.
 
 Law 1: a start wants, and a stop stops, what such a job of PID 1 would reach: one word, said of them all.
-Law 2: what goes down with another unit stays wanted. Where it could run without that one it is *held*, until
-       one of the two is started (safety rule 6.4).
+Law 2: what goes down with another unit stays wanted. Where it could run without that one, or has run on
+       after its end, it is *held*, until one of the two is started (safety rule 6.4).
 Law 3: what follows from an end comes to an end itself. A circle of OnFailure= and OnSuccess= is followed
        CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
 """
