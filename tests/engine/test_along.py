@@ -192,6 +192,23 @@ def test_the_stop_of_what_has_failed_stops_what_requires_it(instances: int, cach
     assert at_rest(world) == ("a", "b", "c")
 
 
+def test_so_does_that_of_a_command_that_is_done() -> None:
+    world = cluster(on("cache", "b"), on("web", "c", requires="cache", after="cache"))
+    behave(world, "cache", is_brief=True)
+    systemctl(world, "c", "start", "web")
+    assert at_rest(world) == ("", "", "c")
+    stop(world, "cache")
+    assert at_rest(world) == ("", "", "")
+
+
+def test_a_restart_along_leaves_a_required_unit_alone_that_is_not_managed() -> None:
+    web = on("web", "c", requires="db cache", after="db cache")
+    world = cluster(on("db", "a"), on("cache", "b", is_managed=False), web)
+    systemctl(world, "c", "start", "web")
+    systemctl(crash_cache(world), "a", "restart", "db")
+    assert at_rest(world) == ("a", "", "")
+
+
 def test_a_second_stop_does_not_undo_the_first() -> None:
     world = crash_cache(running())
     world["c"].stop_agent()
