@@ -62,6 +62,7 @@ from synod.model.command import (
     SetTicket,
 )
 from synod.model.state import Change
+from synod.planner.stranded import stranded
 
 PATIENCE_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long an administrator's command waits to be committed: several elections."""
@@ -226,6 +227,10 @@ class Front:
             self._reply(client, ExitStatus.REFUSED, text)
         elif obstacle:
             text = f"'{request.unit}' may not run on '{request.node}': {obstacle}"
+            self._reply(client, ExitStatus.REFUSED, text)
+        elif row.grant_on(request.node) is None and (lack := stranded(self._desk.state, request.unit)):
+            user, provider = lack
+            text = f"'{user}' would not come back: it needs '{provider}', which is down; start that first"
             self._reply(client, ExitStatus.REFUSED, text)
         else:
             self._commit(client, MoveUnit(unit=request.unit, node=request.node))

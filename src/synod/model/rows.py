@@ -157,6 +157,12 @@ class Row:
         return all(map(self.has_ended_on, self.observed))
 
     @property
+    def is_left_down(self) -> bool:
+        """Whether the instances of what runs everywhere are said to be down, whatever is wanted of them."""
+        is_free = self.spec is not None and not self.spec.is_exclusive
+        return is_free and bool(self.observed) and self.is_seen_gone
+
+    @property
     def has_ended(self) -> bool:
         """Whether it is down by itself, and stays so without a further word."""
         if self.spec is not None and not self.spec.is_exclusive:

@@ -8,7 +8,8 @@ Law 1: a unit that runs stays where it is, however good another node is. A grant
        keeps a follower on a node where the follower has failed too often. With Manage=no only a move
        counts; without a ticket that it may miss a unit stays as well.
        With MoveMode=start-first a drain, a move and a return take it back when another one is up.
-       With Failback=yes an instance also goes where Prefer= is higher, once when a node has come back.
+       With Failback=yes an instance also goes where Prefer= is higher, once when a node has come back,
+       unless something would stay down for it (planner.stranded).
 Law 2: units are placed by Priority=, then by name, those that others follow before them, and among
        equals those that others would like to be with or apart from; before each one come those for which
        it would have to make room. So the same state gives the same plan on any leader, in whatever order it
@@ -31,6 +32,7 @@ from synod.planner.board import Board, followers, importance, in_turn
 from synod.planner.constraints import Placed, has_left, is_heard, liking, makes_room
 from synod.planner.score import Table
 from synod.planner.space import sized, waiting
+from synod.planner.stranded import stranded
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -227,7 +229,7 @@ class _Draft:
         for grant in row.grants.values():
             node = self._board.replace(row, grant.node)
             wishes = [liking(spec, self._state.nodes[name]) for name in (node or grant.node, grant.node)]
-            if wishes[0] > wishes[1]:
+            if wishes[0] > wishes[1] and stranded(self._state, row.unit) is None:
                 self._send_away(row, grant, f"Failback=yes, and {node} is back, which it prefers")
                 return
 

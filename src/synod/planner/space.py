@@ -15,6 +15,7 @@ from synod.planner.ballots import Ballots
 from synod.planner.constraints import Placed, mainstays
 from synod.planner.core.facts import Node, Spread, Strategy
 from synod.planner.core.search import Block
+from synod.planner.stranded import stranded
 
 PLENTY: Final = AMOUNT_MAX**2
 """What every node has when nobody counts: more than all units together can ask for."""
@@ -69,7 +70,8 @@ def blocks(state: ClusterState, ballots: Ballots, row: Row, rows: list[Row], pla
     """Return what the core may move about to make room: first the unit itself, then who could go elsewhere.
 
     Those are units of no higher priority with one instance, which follow nobody and are followed by nobody,
-    without Manage=no. What runs counts as a move; what is being placed, or has to leave anyway, does not.
+    without Manage=no, and which could start again. What runs counts as a move; what is being placed, or has
+    to leave anyway, does not.
     """
     edges, spec = state.edges, row.spec
     found = [_block(state, ballots, row, "", placed)]
@@ -80,6 +82,7 @@ def blocks(state: ClusterState, ballots: Ballots, row: Row, rows: list[Row], pla
             continue
         is_bound = theirs.colocate_with or edges.followed_by.get(other.unit) or other.pin is not None
         is_bound = is_bound or other.is_left_alone or other.unit in fixed
+        is_bound = is_bound or stranded(state, other.unit) is not None
         if not is_bound and theirs.priority <= spec.priority and other.is_due:
             found.append(_block(state, ballots, other, places[0], ChainMap({other.unit: ()}, placed)))
     return found

@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Units that run, and could not start again: what they need has ended by itself since (Requires=).
+
+A move is a stop and a start, and starts no provider. So one that nothing forces is not made while it would
+leave such a unit down: the one that moves, or one that goes down with it.
+"""
+
+from synod.base.ids import UnitName
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+
+
+def stranded(state: ClusterState, unit: UnitName) -> tuple[UnitName, UnitName] | None:
+    """Name a unit that a move of this one would leave down, and what it lacks."""
+    found = {unit: None}
+    for name in (queue := [unit]):
+        row = state.rows.get(name)
+        if row is None or row.spec is None or not row.is_seen_up:
+            continue
+        if (provider := _lacking(state, row.spec)) is not None:
+            return name, provider
+        if name == unit and row.spec.starts_first:
+            break  # what needs it does not notice
+        along = {**state.edges.needed_by.get(name, {}), **state.edges.stopped_with.get(name, {})}
+        queue += [one for one in along if one not in found]
+        found |= dict.fromkeys(along)
+    return None
+
+
+def _lacking(state: ClusterState, spec: UnitSpec) -> UnitName | None:
+    rows = {name: state.rows.get(name, Row(unit=name)) for name in (*spec.needed, *spec.requires_any)}
+    if spec.requires_any and all(_is_down(rows[name]) for name in spec.requires_any):
+        return spec.requires_any[0]
+    lasting = (*spec.binds_to, *spec.requisite)
+    down = (name for name in spec.needed if _is_down(rows[name]))
+    return next((name for name in down if name in lasting or not rows[name].is_done), None)
+
+
+def _is_down(row: Row) -> bool:
+    is_free = row.spec is not None and not row.spec.is_exclusive
+    return row.is_left_down if is_free else not row.grants and not row.found
