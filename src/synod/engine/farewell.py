@@ -46,7 +46,7 @@ class Farewell:
         self._draining: dict[int, Usec] = {}
         self._leaving: dict[int, Usec] = {}
         self._parting: dict[int, Usec] = {}
-        """At the end of a shutdown: the last grants are given back before the agent goes."""
+        """At the end of a shutdown: the last grants are given back, and ends told, before the agent goes."""
         self._quitting: dict[int, Usec] = {}
         """The agent stops: after the word is committed and the fuse is out, or after the last unit is."""
         self._is_said = False
@@ -128,7 +128,7 @@ class Farewell:
             for client in self._draining:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._draining.clear()
-        if self._parting and not self._holds_grants():
+        if self._parting and not self._holds_grants() and not self._has_untold_ends():
             for client in self._parting:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._parting.clear()
@@ -239,6 +239,13 @@ class Farewell:
 
     def _holds_grants(self) -> bool:
         return any(row.grant_on(self._desk.me) is not None for row in self._desk.state.rows.values())
+
+    def _has_untold_ends(self) -> bool:
+        """Whether the log takes an instance for running that ends: it would until this node is back."""
+        desk = self._desk
+        free = (desk.row(unit) for unit in desk.specs if not desk.is_exclusive(unit))
+        alive = (row.unit for row in free if desk.me in row.observed and not row.has_ended_on(desk.me))
+        return any(not seen.is_up or seen.job == "stop" for seen in map(desk.seen, alive))
 
     def _say(
         self, state: NodeState, settled: Callable[[Change | None], None], *, patience: Usec = QUORUM_USEC
