@@ -74,7 +74,8 @@ class Wishing:
         """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
         spec = self._desk.spec(one.unit) if not isinstance(one.request, StopUnits) else None
         rows = map(self._desk.row, spec.requisite if spec is not None else ())
-        return any(not (row.desired or row.is_seen_up) and self._readiness.is_up(row.unit) for row in rows)
+        unsaid = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
+        return any(self._readiness.is_up(row.unit) for row in unsaid)
 
     def _say(self, one: Waiting) -> None:
         request = one.request

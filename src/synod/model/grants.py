@@ -87,7 +87,7 @@ def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) ->
     if row.spec is None or row.spec.is_exclusive:
         return
     if row.is_seen_up and not was_up:
-        wishes.let_go([row.unit])
+        wishes.came_up(row)
     elif was_up and not row.is_seen_up and observation.is_stopped:
         wishes.stopped_along(row)
     if row.is_seen_gone and not was_gone:

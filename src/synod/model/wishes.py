@@ -115,6 +115,7 @@ class Wishes:
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
                 self.touched[name] = None
+                self._uphold_anew(row)
 
     def make_way(self, units: Iterable[UnitName]) -> None:
         """Stop what conflicts with units that are to start."""
@@ -146,6 +147,12 @@ class Wishes:
         self._loosen(row)
 
     # What happened
+
+    def came_up(self, row: Row) -> None:
+        """Draw the conclusions from the first instance of what runs everywhere, which needs no word."""
+        self.let_go([row.unit])
+        self._uphold_anew(row)
+        self.settle()
 
     def went_down(self, row: Row, *, has_failed: bool) -> None:
         """Start what a unit's end asks for, also when the unit is started again."""
@@ -309,6 +316,12 @@ class Wishes:
         providers = (*spec.pulled_in, *spec.requisite) if spec is not None else ()
         self._loose |= dict.fromkeys((row.unit, *providers, *rivals))
 
+    def _uphold_anew(self, row: Row) -> None:
+        """Look later at what a unit upholds that is back, if that was stopped while it was down."""
+        upheld = (self._rows.get(name) for name in (row.spec.upholds if row.spec is not None else ()))
+        stopped = (one for one in upheld if one is not None and one.desired is Desired.STOPPED)
+        self._loose |= {one.unit: None for one in stopped if not one.is_seen_alive}
+
     def _rivals(self, unit: UnitName) -> list[UnitName]:
         """List the units that conflict with one and run, or are to.
 
@@ -334,4 +347,4 @@ class Wishes:
         row = self._rows.get(unit)
         if row is None or row.desired is Desired.STOPPED or holder(self._rows, unit) is not None:
             return False
-        return row.is_wanted or row.is_seen_up
+        return (row.is_wanted and not row.is_left_down) or row.is_seen_up

@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What runs everywhere is still wanted when its last instance has failed, or systemctl has stopped it.
+
+For other units it is down all the same: it upholds nothing, and is nobody's requisite.
+"""
+
+import pytest
+from scenario import MSEC, SEC, cluster, on, row, synodctl, systemctl, u, where
+
+from synod.base.exits import ExitStatus
+from synod.engine.requests import StartUnits, StopUnits
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+
+ENDS = pytest.mark.parametrize("end", ["stop", "crash"])
+
+
+def started(*specs: UnitSpec, name: str) -> World:
+    world = cluster(*specs)
+    assert synodctl(world, "c", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    world.run(SEC)
+    return world
+
+
+def bring_down(world: World, node: str, name: str, end: str) -> None:
+    if end == "crash":
+        world[node].services.crash(u(name))
+    else:
+        assert systemctl(world, node, "stop", name).status == 0
+    world.run(2 * SEC)
+
+
+@ENDS
+@pytest.mark.parametrize("instances", [1, None])
+def test_it_upholds_until_its_last_instance_is_down(end: str, instances: int | None) -> None:
+    db, web = on("db", "c", instances=instances), on("web", "a", "b", instances=None, upholds="db")
+    world = started(db, web, name="web")
+    for node, expected in (("a", "c"), ("b", "")):
+        bring_down(world, node, "web", end)
+        bring_down(world, "c", "db", "stop")
+        assert where(world, "db") == expected
+
+
+@pytest.mark.parametrize("key", ["requires", "part_of"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_what_comes_back_with_another_unit_upholds_again(key: str, instances: int | None) -> None:
+    web = on("web", "b", instances=instances, upholds="cache", after="db", **{key: "db"})
+    world = started(on("db", "a"), on("cache", "c"), web, name="db")
+    assert synodctl(world, "c", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    bring_down(world, "a", "db", "stop")
+    bring_down(world, "c", "cache", "stop")
+    assert systemctl(world, "a", "start", "db").status == 0
+    world.run(2 * SEC)
+    assert (where(world, "web"), where(world, "cache")) == ("b", "c")
+
+
+def test_the_start_of_an_instance_does_not_spread_what_it_upholds() -> None:
+    world = cluster(on("db", "a", "c", instances=None), on("web", "b", instances=None, upholds="db"))
+    assert synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True)).status == 0
+    for node, name in (("a", "db"), ("b", "web")):
+        assert systemctl(world, node, "start", name).status == 0
+        world.run(SEC)
+    assert (where(world, "db"), where(world, "web")) == ("a", "b")
+
+
+@ENDS
+def test_a_start_that_needs_it_to_run_already_fails_at_once_and_for_good(end: str) -> None:
+    world = started(on("db", "a", instances=None), on("web", "b", requisite="db", after="db"), name="db")
+    bring_down(world, "a", "db", end)
+    call = world.systemctl("b", "start", u("web"))
+    world.run(SEC)
+    assert (call.status, row(world, "web").is_wanted) == (ExitStatus.FAILURE, False)
+
+
+@pytest.mark.parametrize("word", [StartUnits, StopUnits])
+def test_an_instance_is_a_requisite_as_soon_as_it_is_up_again(word: type[StartUnits | StopUnits]) -> None:
+    world = started(on("db", "a", instances=None), on("web", "b", requisite="db", after="db"), name="db")
+    assert synodctl(world, "c", word(unit=u("db"), is_waiting=True)).status == 0
+    bring_down(world, "a", "db", "stop")
+    assert systemctl(world, "a", "start", "db").status == 0
+    assert systemctl(world, "b", "start", "web").status == 0
+    world.run(500 * MSEC)
+    assert where(world, "web") == "b"
+
+
+def test_a_node_that_is_shut_down_says_that_its_instance_is_down() -> None:
+    """It went before its next report was due, and a rival waited until the node was back."""
+    world = started(on("db", "b", instances=None), on("web", "c", conflicts="db"), name="db")
+    world["b"].shut_down(is_reboot=False)
+    world.run(5 * SEC)
+    assert (systemctl(world, "c", "start", "web").status, where(world, "web")) == (0, "c")
