@@ -4,7 +4,7 @@
 import pytest
 from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.requests import RestartUnits, StartUnits, StopUnits
 from synod.model.command import Desired
 from synod.sim.world import World
 
@@ -234,3 +234,24 @@ def test_the_next_failure_of_an_instance_stops_nothing(instances: int) -> None:
     systemctl(world, "b", "start", "cache")
     assert at_rest(world) == ("a", "b", "c")
     assert at_rest(crash_cache(world)) == ("a", "", "c")
+
+
+@pytest.mark.parametrize("caches", [1, None])
+@pytest.mark.parametrize("key", ["wants", "upholds"])
+@BOTH
+def test_synodctl_restart_starts_what_its_unit_wants_first(instances: int, key: str, caches: int) -> None:
+    world = crash_cache(running(instances, caches, requires="db", **{key: "cache"}))
+    behave(world, "cache", start_usec=SEC)
+    assert synodctl(world, "a", RestartUnits(unit=u("web"))).status == 0
+    assert (places(world), world["c"].services.runs(u("web"))) == (("a", "b", "c"), 2)
+
+
+@BOTH
+def test_so_it_does_if_its_unit_is_up_before_the_await_has_asked(instances: int) -> None:
+    world = cluster(on("cache", "b", failure_limit=0), on("web", "c", wants="cache", instances=instances))
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(3 * SEC)
+    world["b"].services.crash(u("cache"))
+    world.run(SEC)
+    assert synodctl(world, "a", RestartUnits(unit=u("web"))).status == 0
+    assert at_rest(world) == ("", "b", "c")

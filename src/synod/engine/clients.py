@@ -16,6 +16,7 @@ from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.effects import Extend
 from synod.engine.grace import Grace
+from synod.engine.halts import Halts
 from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
 from synod.engine.leftovers import Leftovers
@@ -72,6 +73,7 @@ class Clients:
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self.lobby: Final = Lobby(desk, mirrors, self._resumption)
         self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
+        self._halts = Halts(desk, readiness, self.lobby)
         self._spares = Spares(desk)
         self._judge_at = NEVER
         self._is_put_off = False
@@ -102,7 +104,8 @@ class Clients:
             return self._dismiss(client, request)
         patience = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         one = Waiting(client, request, self._desk.now, Usec(self._desk.now + patience))
-        one.news_until = self.grace.until(request.unit)
+        is_stop = isinstance(request, StopUnits)
+        one.news_until = (self._halts.news_until if is_stop else self.grace.until)(request.unit)
         self.lobby.enter(one)
         if not isinstance(request, StartUnits | StopUnits):
             self._desk.put(Extend(client=client, span=Usec(patience + ANSWER_USEC)))
@@ -157,8 +160,8 @@ class Clients:
         if not isinstance(request, Want):
             return False
         users = self._desk.state.edges.named_by.get(request.unit, {})
-        mirrors = (mirror_of(request.unit), bound_of(request.unit))
-        return self.leftovers.take(request.unit) or any(map(self._desk.is_being_started, (*mirrors, *users)))
+        pulling = (mirror_of(request.unit), bound_of(request.unit), *users)
+        return self.leftovers.take(request.unit) or any(map(self._desk.is_started_unasked, pulling))
 
     def _is_optional(self, request: Place | Want | StartUnits | StopUnits) -> bool:
         """Whether nothing that is about to start here needs the provider that an await asks for."""
@@ -215,9 +218,7 @@ class Clients:
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
         match one.request:
             case StopUnits():
-                if self._is_stopped(one.unit):
-                    self.lobby.end(one, ExitStatus.SUCCESS, "")
-                return
+                self._halts.look_at(one)
             case Place() if self.call_offs.is_unsure(one):
                 return
             case Place() if self._keeper.is_open(one.unit):
@@ -240,14 +241,6 @@ class Clients:
                 self._pronounce(one, verdict or self._judge.verdict(one.unit, overruled=one.overrules))
             case Want():
                 one.is_resting = True
-
-    def _is_stopped(self, unit: UnitName) -> bool:
-        """Whether a unit is down, and so is what needs it and had run on after its end."""
-        desk = self._desk
-        users = map(desk.row, desk.state.edges.needed_by.get(unit, ()))
-        held = (row for row in users if desk.holder(row.unit) == unit)
-        is_used = any(row.is_seen_up or "deactivating" in row.observed.values() for row in held)
-        return not desk.row(unit).grants and not self._readiness.is_up(unit) and not is_used
 
     def _pronounce(self, one: Waiting, verdict: Verdict) -> None:
         row = self._desk.row(one.unit)

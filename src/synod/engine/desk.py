@@ -97,7 +97,7 @@ class Desk:
         self._notices: dict[NodeName, int] = {}
         """Where on the tray the mere news of a commit lies, for each peer."""
         self._looks = self._jobs = 0
-        self._starts, self._stops = dict[int, UnitName](), dict[int, UnitName]()
+        self._starts, self._unasked, self._stops = (dict[int, UnitName]() for _ in range(3))
         self._marked: dict[UnitName, None] = dict.fromkeys(stops)
         """Units whose stop is the cluster's own doing, and nobody's wish."""
 
@@ -119,11 +119,13 @@ class Desk:
         effects, self._tray, self._notices = tuple(self._tray), [], {}
         return effects
 
-    def run(self, verb: str, unit: UnitName) -> int:
-        """Ask for a job and return its number."""
+    def run(self, verb: str, unit: UnitName, *, is_ordered: bool = False) -> int:
+        """Ask for a job and return its number; an ordered one is somebody's command (synodctl restart)."""
         self._jobs += 1
         if verb != "stop":
             self._starts[self._jobs] = unit
+        if verb != "stop" and not is_ordered:
+            self._unasked[self._jobs] = unit
         self.put(RunJob(job=self._jobs, verb=verb, unit=unit))
         return self._jobs
 
@@ -140,13 +142,14 @@ class Desk:
     def job_done(self, job: int) -> None:
         """Note that a job ended."""
         self._starts.pop(job, None)
+        self._unasked.pop(job, None)
         unit = self._stops.pop(job, None)
         if unit is not None:
             self.seen_stopping(self.seen(unit))
 
-    def is_start(self, job: int) -> bool:
-        """Whether a job that has not ended may start a unit."""
-        return job in self._starts
+    def is_own_start(self, job: int) -> bool:
+        """Whether a job that has not ended may start a unit, and is nobody's command."""
+        return job in self._unasked
 
     def is_stop(self, job: int) -> bool:
         """Whether a job that has not ended is a stop of an annotated unit."""
@@ -257,6 +260,10 @@ class Desk:
     def is_being_started(self, unit: UnitName) -> bool:
         """Whether this node has asked for a start of the unit that has not ended."""
         return unit in self._starts.values()
+
+    def is_started_unasked(self, unit: UnitName) -> bool:
+        """Whether such a start is nobody's command, so that it pulls nothing in."""
+        return unit in self._unasked.values()
 
     def is_being_stopped(self, unit: UnitName) -> bool:
         """Whether this node has asked for a stop of the unit that has not ended."""

@@ -209,7 +209,7 @@ class Node:
             case events.JobDone(job=job, result=result, unit=unit, text=text):
                 self._see(unit)
                 parts.resets.job_done(job, result, unit)
-                if self.desk.is_start(job):
+                if self.desk.is_own_start(job):
                     parts.clients.leftovers.start_ended(unit.unit)
                 self.desk.job_done(job)
                 parts.guard.job_done(job)

@@ -109,7 +109,8 @@ class Orders:
             if order.verb == WITH:
                 self._passed[order.unit] = None
             verb = "reload" if order.verb == WITH else order.verb
-            self._taken[self._desk.run(verb, order.unit)] = (peer, order.order)
+            job = self._desk.run(verb, order.unit, is_ordered=verb == "restart")
+            self._taken[job] = (peer, order.order)
 
     def job_done(self, job: int, result: str, text: str) -> None:
         """Answer the order whose job ended."""

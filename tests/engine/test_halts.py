@@ -1,0 +1,80 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""synodctl stop --wait: success means that nothing of the unit runs."""
+
+import pytest
+from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
+
+from synod.base.exits import ExitStatus
+from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.world import Call, World
+
+
+def everywhere(*nodes: str) -> World:
+    world = cluster(on("db", *nodes, instances=None))
+    world.run(3 * SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    return world
+
+
+def stop(world: World) -> Call:
+    return synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True))
+
+
+@pytest.mark.parametrize("rest", [0, SEC], ids=["at once", "later"])
+def test_it_waits_for_the_slowest_instance(rest: int) -> None:
+    world = everywhere("a", "b", "c")
+    behave(world, "db", "b", stop_usec=5 * SEC)
+    for _ in range(2):  # the second time the log knows of an earlier end
+        world.run(rest)
+        call = stop(world)
+        assert (call.status, (call.ended - call.begun) // SEC) == (0, 5)
+        assert systemctl(world, "b", "start", "db").status == 0
+
+
+def test_what_runs_on_a_lost_node_is_unknown() -> None:
+    world = everywhere("a", "b")
+    world["b"].power_cut()
+    world.run(SEC)
+    for _ in range(2):  # before its lease is over, and after
+        call = stop(world)
+        assert (call.status, where(world, "db")) == (ExitStatus.OUTCOME_UNKNOWN, "")
+        assert call.answer == "whether db.service is down on b is unknown: nothing is heard from there"
+        world.run(20 * SEC)
+
+
+@pytest.mark.parametrize("how", ["shut down", "lost, and may not run it"])
+def test_a_node_without_an_instance_is_not_waited_for(how: str) -> None:
+    world = everywhere("a", "b") if how == "shut down" else everywhere("a")
+    world.run(SEC)
+    if how == "shut down":
+        world["b"].shut_down(is_reboot=False)
+    else:
+        world["b"].power_cut()
+    world.run(20 * SEC)
+    call = stop(world)
+    assert (call.status, (call.ended - call.begun) // SEC) == (0, 0)
+
+
+@pytest.mark.parametrize("instances", [1, None])
+def test_who_waits_for_a_stop_is_told_when_a_start_takes_its_place(instances: int | None) -> None:
+    world = cluster(on("db", "a", instances=instances), on("web", "b", requires="db", after="db"))
+    behave(world, "web", stop_usec=3 * SEC)
+    assert systemctl(world, "b", "start", "web").status == 0
+    stop = world.synodctl("c", StopUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(SEC)
+    assert (stop.status, stop.answer) == (1, "the stop of db.service was cancelled: it was started again")
+
+
+@pytest.mark.parametrize(("instances", "answer"), [
+    (1, (0, "")),
+    (None, (1, "the stop of db.service was cancelled: web.service upholds it")),
+])  # fmt: skip
+def test_who_waits_for_the_stop_of_what_is_upheld(instances: int | None, answer: tuple[int, str]) -> None:
+    world = cluster(on("db", "a", instances=instances), on("web", "b", upholds="db"))
+    assert systemctl(world, "b", "start", "web").status == 0
+    world.run(SEC)
+    stop = world.synodctl("c", StopUnits(unit=u("db"), is_waiting=True))
+    world.run(2 * SEC)
+    assert ((stop.status, stop.answer), where(world, "db")) == (answer, "a")
