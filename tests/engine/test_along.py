@@ -255,3 +255,31 @@ def test_so_it_does_if_its_unit_is_up_before_the_await_has_asked(instances: int)
     world.run(SEC)
     assert synodctl(world, "a", RestartUnits(unit=u("web"))).status == 0
     assert at_rest(world) == ("", "b", "c")
+
+
+@pytest.mark.parametrize("seed", range(4))
+@BOTH
+def test_what_is_bound_may_be_down_before_the_hold_has_asked(instances: int, seed: int) -> None:
+    web = on("web", "c", binds_to="db", requires="cache", after="db cache", instances=instances)
+    world = cluster(on("db", "a"), on("cache", "b", failure_limit=0), web, seed=seed)
+    world.run(3 * SEC)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    systemctl(crash_cache(world), "a", "restart", "db")
+    assert at_rest(world) == ("a", "b", "c")
+
+
+def test_an_automatic_restart_starts_nothing_for_what_the_crash_has_stopped() -> None:
+    world = crash_cache(running(binds_to="db", requires="cache"))
+    behave(world, "db", restart_usec=SEC)
+    world["a"].services.crash(u("db"))
+    assert at_rest(world) == ("a", "", "")
+
+
+def test_nothing_is_started_for_what_is_stopped_in_the_middle_of_the_restart() -> None:
+    world = crash_cache(running())
+    behave(world, "web", stop_usec=2 * SEC)
+    world.systemctl("a", "restart", u("db"))
+    world.run(SEC)
+    stop(world, "web")
+    assert at_rest(world) == ("a", "", "")

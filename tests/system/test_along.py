@@ -79,6 +79,28 @@ def test_what_could_not_start_again_is_not_moved(trio: Trio) -> None:
 
 
 @ONE_RELEASE
+def test_so_does_the_restart_of_what_the_user_is_bound_to(trio: Trio) -> None:
+    """The user may be down before the hold of the restart has asked."""
+    cluster, nodes = trio.cluster, tuple(dict.fromkeys(trio.homes.values()))
+    head = "[X-Synod]\nNodes={}\n" if trio.homes is HOMES else "[Unit]\n"
+    base, user = trio.homes["base.service"], trio.homes["user.service"]
+    needs = "BindsTo=pivot.service\nRequires=cache.service\nAfter=pivot.service cache.service\n"
+    files = {
+        "pivot.service": f"{head.format(base)}{SERVICE}",
+        "bound.service": f"{head.format(user)}{needs}{SERVICE}",
+    }
+    with cluster.units(files, nodes):
+        cluster.ok(user, "systemctl", "start", "bound.service")
+        first = cluster.invocation(user, "bound.service")
+        trio.systemctl("kill", "--signal=KILL", "cache.service")
+        time.sleep(1)  # until the log has the failure
+        cluster.ok(base, "systemctl", "restart", "pivot.service")
+        cluster.wait(lambda: trio.states()[1] == "active", "the cache is up")
+        cluster.wait(lambda: cluster.property(user, "bound.service", "ActiveState") == "active", "all are")
+        assert cluster.invocation(user, "bound.service") != first
+
+
+@ONE_RELEASE
 def test_what_is_bound_beside_an_instance_that_has_run_on(cluster: Cluster) -> None:
     """The instance keeps the mirror of its provider up, and runs behind a closed gate."""
     here = "[X-Synod]\nNodes=node2\n"

@@ -22,14 +22,16 @@ from synod.model.command import Desired, Wish
 from synod.model.spec import UnitSpec
 from synod.model.wishes import is_stopped_since, pulled_in
 
+_Running = dict[UnitName, tuple[NodeName, ...]]
+"""A unit and all that may go down with it, with the nodes on which each was up."""
+
 
 @dataclass(frozen=True, slots=True)
 class _Restart:
     """How things stood when its barrier was raised."""
 
     entry: int
-    running: dict[UnitName, tuple[NodeName, ...]]
-    """The unit and all that may go down with it, with the nodes on which each was up."""
+    running: _Running
     is_typed: bool
     """Else it is by Restart=, which starts nothing that is only wanted."""
 
@@ -43,16 +45,30 @@ class Along:
         self._barriers = barriers
         self._proposals = proposals
         self._restarts: dict[UnitName, _Restart] = {}
+        self._ends: dict[UnitName, _Running] = {}
+        """What ran when a unit went down whose hold may yet ask for a restart."""
+
+    def before_news(self, unit: UnitName, *, is_up: bool) -> None:
+        """Note what runs before others are told that a unit is down: what is bound goes down at once."""
+        self._ends.pop(unit, None)
+        if not is_up and unit in self._desk.state.edges.bound_by:
+            self._ends[unit] = self._running(unit)
 
     def note(self, request: ReleaseHold) -> None:
         """Note what runs, before the barrier of a restart is raised."""
-        running, queue = {request.unit: self._readiness.holders(request.unit)}, [request.unit]
+        running, earlier = self._running(request.unit), self._ends.pop(request.unit, {})
+        if not request.has_failed:  # as on one node, Restart= does not reach what the crash has stopped
+            running |= earlier
+        self._restarts[request.unit] = _Restart(self._desk.state.applied, running, not request.has_failed)
+
+    def _running(self, unit: UnitName) -> _Running:
+        running, queue = {unit: self._readiness.holders(unit)}, [unit]
         for current in queue:
             for name in falling(self._desk, current):
                 if name not in running and (holders := self._readiness.holders(name)):
                     running[name] = holders
                     queue.append(name)
-        self._restarts[request.unit] = _Restart(self._desk.state.applied, running, not request.has_failed)
+        return running
 
     def look(self) -> None:
         """Say the wishes of those whose barriers are over, unless a stop has taken their place."""
@@ -66,8 +82,10 @@ class Along:
         """Name what the units pull in that have gone down with one, and is not on its way back."""
         found = dict[UnitName, None]()
         for name, holders in restart.running.items():
-            spec = self._desk.spec(name)
-            if name != unit and spec is not None and set(holders) - set(self._readiness.holders(name)):
+            row, spec = self._desk.row(name), self._desk.spec(name)
+            if name == unit or (row.desired is Desired.STOPPED and row.revision > restart.entry):
+                continue
+            if spec is not None and set(holders) - set(self._readiness.holders(name)):
                 others = spec.pulled_in if restart.is_typed else spec.requires
                 found |= {one: None for one in others if self._is_idle(one, spec)}
         return {name: None for name in found if name not in restart.running}

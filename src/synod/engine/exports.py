@@ -5,6 +5,7 @@ Without a hold nobody would ask whether the unit may go down; so it is up for ot
 """
 
 from synod.base.ids import UnitName
+from synod.engine.along import Along
 from synod.engine.barriers import Barriers
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.readiness import Readiness
@@ -15,10 +16,11 @@ from synod.model.unit import DOWN_JOBS, DOWN_STATES, hold_of
 class Exports:
     """Starts holds, and publishes what is up."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers) -> None:
+    def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers, along: Along) -> None:
         self._desk = desk
         self._readiness = readiness
         self._barriers = barriers
+        self._along = along
         self._holds: dict[UnitName, int] = {}
         """Units whose hold was started, and the job for it."""
         self._judged: dict[UnitName, None] = {}
@@ -56,6 +58,7 @@ class Exports:
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
             is_stopping = self._barriers.is_raised(unit) or seen.job in DOWN_JOBS
+            self._along.before_news(unit, is_up=is_up)
             self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
         if seen.is_gone:
             self._barriers.lower(unit)

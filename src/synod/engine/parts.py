@@ -75,7 +75,8 @@ class Parts:
         self.barriers: Final = Barriers(desk, self.readiness, ledger)
         self.judge: Final = Judge(desk, self.readiness, self.barriers)
         kept = Memos(desk, memos)
-        exports = Exports(desk, self.readiness, self.barriers)
+        along = Along(desk, self.readiness, self.barriers, self.proposals)
+        exports = Exports(desk, self.readiness, self.barriers, along)
         self.mirrors: Final = Mirrors(desk, self.readiness, exports, self.barriers, up_files, kept)
         self.drift: Final = Drift(desk, self.proposals)
         self.strays: Final = Strays(desk, self.proposals)
@@ -91,7 +92,7 @@ class Parts:
         self.dues: Final = Dues(desk, self.barriers, self.keeper, self.proposals, kept)
         self.holds: Final = Holds(
             desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts,
-            self.ends, self.dues, Along(desk, self.readiness, self.barriers, self.proposals),
+            self.ends, self.dues, along,
         )  # fmt: skip
         self.orders: Final = Orders(desk, self.readiness)
         self.farewell: Final = self._farewell(desk, ledger, log)
