@@ -1,128 +1,129 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Three units that name each other by keys drawn at random, and one command after the other, at rest.
-
-What must be up and down after each follows from systemd.unit(5). What may be up besides is what once went
-down with another unit, and nobody has stopped since: the first intended difference of synod-unit(5).
-"""
+"""Keys and commands drawn at random (mixture.py): also with mishaps, moves, Conflicts= and Upholds=."""
 
 import itertools
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import pytest
-from scenario import SEC, cluster, on, synodctl, systemctl, u, where
+from mixture import KEYS, NEEDS, PULLS, STOPS, UNITS, Mixture
+from scenario import MSEC, SEC, synodctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
-from synod.sim.clock import Dice
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
+from synod.engine.requests import Drain, MoveTo
 
-UNITS: Final = ("db", "web", "app")
-PULLS: Final = ("requires", "binds_to", "wants")
-NEEDS: Final = ("requires", "binds_to", "requisite")
-STOPS: Final = (*NEEDS, "part_of", "stop_propagated_from")
-FALLS: Final = ("binds_to", "stop_propagated_from")
-KEYS: Final = (*STOPS, "wants")
-COMMANDS: Final = (
-    "start", "start", "start", "stop", "stop", "restart", "restart", "crash", "synodctl start",
-    "synodctl stop", "kill-agent",
-)  # fmt: skip
+LAYOUTS: Final = ("abc", "abc", "abb", "aab", "aba", "aaa")
+CHANGES: Final = ("move", "move", "drain", "reboot", "power loss")
 
 
-@dataclass(frozen=True, slots=True)
-class Edge:
-    """``unit`` names ``other`` by a key."""
-
-    unit: str
-    key: str
-    other: str
+def play(mixture: Mixture) -> None:
+    for _ in range(16):
+        mixture.do(*mixture.draw())
 
 
-class Mixture:
-    """A cluster, and what is known of its units between two commands."""
-
-    def __init__(self, seed: int, nodes: str) -> None:
-        self.homes = dict(zip(UNITS, nodes, strict=True))
-        dice = self.dice = Dice("mixture", seed)
-        pairs = [pair for pair in itertools.combinations(UNITS, 2) for _ in range(dice.below(3))]
-        self.edges = [Edge(unit, KEYS[dice.below(len(KEYS))], other) for other, unit in pairs]
-        self.everywhere = [name for name in UNITS if dice.below(3) == 0]
-        specs = (on(name, home, **self._keys(name)) for name, home in self.homes.items())
-        self.world = cluster(*specs, seed=seed)
-        self.world.run(3 * SEC)
-        self.waiting = set[str]()
-        """What went down with another unit."""
-        self.crashed, self.typed = set[str](), list[str]()
-
-    def _keys(self, name: str) -> dict[str, object]:
-        own = [edge for edge in self.edges if edge.unit == name]
-        keys = {key: " ".join({edge.other: 0 for edge in own if edge.key == key}) for key in KEYS}
-        after = " ".join({edge.other: 0 for edge in own})
-        instances = None if name in self.everywhere else 1
-        return {**keys, "after": after, "failure_limit": 0, "instances": instances}
-
-    def __str__(self) -> str:
-        edges = ", ".join(f"{edge.unit} {edge.key} {edge.other}" for edge in self.edges)
-        return f"{edges}; {self.homes}; Instances=all: {self.everywhere}; {', '.join(self.typed)}"
-
-    def draw(self) -> tuple[str, str]:
-        return COMMANDS[self.dice.below(len(COMMANDS))], UNITS[self.dice.below(len(UNITS))]
-
-    def up(self) -> set[str]:
-        return {name for name in UNITS if where(self.world, name)}
-
-    def runs(self) -> dict[str, int]:
-        return {name: self.world[home].services.runs(u(name)) for name, home in self.homes.items()}
-
-    def below(self, units: Iterable[str], keys: Collection[str], but: Collection[str] = ()) -> set[str]:
-        """Return units and what they name by keys, at any remove; not by way of ``but``."""
-        found = set(units)
-        for edge in reversed(self.edges):
-            if edge.unit in found and edge.key in keys and edge.unit not in but:
-                found.add(edge.other)
-        return found
-
-    def above(self, units: Iterable[str], up: set[str]) -> set[str]:
-        """Return units, and what runs and is stopped with them, at any remove."""
-        found = set(units)
-        for edge in self.edges:
-            if edge.other in found and edge.key in STOPS and edge.unit in up:
-                found.add(edge.unit)
-        return found
-
-    def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
-        """Whether a command is for a unit that has no place, or a start lacks what nobody starts for it."""
-        verb = command.split()[-1]
-        is_passed_on = verb in ("stop", "restart") and self.above([name], up) != {name}
-        if name not in up and (verb == "crash" or is_passed_on):
-            is_here = command == "stop" and name not in self.everywhere
-            return name not in self.crashed or not (is_here or command == "synodctl stop")
-        pulled = self.below([name], PULLS) if verb in ("start", "restart") else set()
-        pulled |= self.below(self.above([name], up), PULLS) if verb == "restart" else set()
-        lacking = (edge for edge in self.edges if edge.key == "requisite" and edge.other not in up)
-        return any(edge.unit in pulled for edge in lacking)
-
-    def _ended(self, verb: str, name: str, up: set[str]) -> set[str]:
-        if verb == "crash":
-            bound = {edge.unit for edge in self.edges if edge.other == name and edge.key in FALLS}
-            return {name} | self.above(bound & up, up)
-        return up & self.above([name], up) if verb in ("stop", "restart") else set()
+class Troubled(Mixture):
+    """Something happens to a node while most commands are under way; they mean the same."""
 
     def _type(self, command: str, name: str) -> None:
-        world, home = self.world, self.homes[name]
-        self.typed.append(f"{command} {name}")
-        if command == "crash":
-            world[home].services.crash(u(name))
-        elif command == "kill-agent":
-            world[home].kill_agent()
-        elif command.startswith("synodctl"):
-            request = (StartUnits if command.endswith("start") else StopUnits)(unit=u(name), is_waiting=True)
-            assert synodctl(world, "a", request).status == 0, str(self)
+        kind, node = self._pick(("", "", "kill", "kill", "reset", "reload", "freeze")), self._pick("abc")
+        delay = self.dice.below((1, 15, 60, 150)[self.dice.below(4)]) * MSEC
+        if kind and (kind, node, command.split()[0]) != ("kill", "a", "synodctl"):  # that would hang up
+            self.typed.append(f"[{kind} {node} after {delay // MSEC} ms]")
+            self.world.clock.after(delay, partial(self._befall, kind, node))
+        super()._type(command, name)
+        self.world.run(2 * SEC)
+
+    def _befall(self, kind: str, node: str) -> None:
+        machine = self.world[node]
+        if kind == "kill":
+            machine.kill_agent()
+        elif kind == "reload":
+            machine.reload(dict(machine.specs))
+        elif kind == "freeze":
+            machine.freeze_agent(300 * MSEC)
         else:
-            assert systemctl(world, home, command, name).status == 0, str(self)
-        world.run(3 * SEC)
+            for other in "abc".replace(node, ""):
+                self.world.network.reset(NodeName(node), NodeName(other))
+
+
+class Moving(Mixture):
+    """Exclusive units may run anywhere. What ran before a move runs after it, and nothing else restarts."""
+
+    def _nodes(self, name: str) -> str:
+        return self.homes[name] if name in self.everywhere else "abc"
+
+    def draw(self) -> tuple[str, str]:
+        commands = ("start", "start", "start", "stop", "restart", "synodctl restart", "crash", *CHANGES)
+        return self._pick(commands), self._pick(UNITS)
 
     def do(self, command: str, name: str) -> None:
-        """Type a command, and hold what has become of all units against what it means."""
+        self.homes |= {unit: where(self.world, unit) for unit in self.up()}
+        if name not in self.up() and command in ("stop", "restart", "synodctl restart"):
+            super().do("synodctl stop" if command == "stop" else "start", name)  # its place is not known
+        elif command not in CHANGES:
+            super().do(command, name)
+        elif name in self.up() and name not in self.everywhere:
+            self._change(command, name)
+
+    def _change(self, command: str, name: str) -> None:
+        up, before, home = self.up(), self.runs(), self.homes[name]
+        here = {name} if command == "move" else {unit for unit in up if self.homes[unit] == home}
+        if command != "drain" and not here.isdisjoint(self.everywhere):
+            return  # whether an instance comes back after a boot hangs on how it was started
+        falling = self.above(here - set(self.everywhere), up)
+        is_stranded = not self.below(falling, NEEDS, but=up - falling) <= up
+        if is_stranded and command != "move":
+            return
+        self.typed.append(f"{command} {name} on {home}")
+        self._send_away(command, name, ExitStatus.REFUSED if is_stranded else ExitStatus.SUCCESS)
+        assert self.up() == up, f"{self}: up are {self.up()}"
+        started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
+        most = dict.fromkeys(() if is_stranded else falling, 1)
+        # The loss of a node is no job: what is not bound runs on.
+        is_right = started.items() <= most.items() if command == "power loss" else started == most
+        assert is_right, f"{self}: started were {started}"
+
+    def _send_away(self, command: str, name: str, status: ExitStatus) -> None:
+        world, home = self.world, NodeName(self.homes[name])
+        if command == "move":
+            target = NodeName(self._pick("abc".replace(home, "")))
+            assert synodctl(world, "a", MoveTo(unit=u(name), node=target)).status == status, str(self)
+        elif command == "drain":
+            synodctl(world, "a", Drain(node=home, is_drained=True))
+            world.run(4 * SEC)
+            synodctl(world, "a", Drain(node=home, is_drained=False))
+        elif command == "reboot":
+            world[home].shut_down(is_reboot=True)
+            world.run(15 * SEC)
+        else:
+            world[home].power_cut()
+            world.run(10 * SEC)
+            world[home].power_on()
+            world.run(5 * SEC)
+        world.run(4 * SEC)
+
+
+class Contested(Mixture):
+    """A start also stops rivals, for good; and what is upheld comes back by itself."""
+
+    keys = (*KEYS, "conflicts", "conflicts", "upholds", "upholds")
+
+    def rivals(self, units: set[str]) -> set[str]:
+        pairs = [(edge.unit, edge.other) for edge in self.edges if edge.key == "conflicts"]
+        return {one for pair in pairs for unit, one in (pair, pair[::-1]) if unit in units}
+
+    def upheld(self, units: set[str]) -> set[str]:
+        return {edge.other for edge in self.edges if edge.key == "upholds" and edge.unit in units}
+
+    def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
+        """Also where a unit is at odds with itself, and the stop that Upholds= cancels at once."""
+        groups = (self.below([unit], (*PULLS, *STOPS)) for unit in UNITS)
+        is_futile = command == "synodctl stop" and name in self.everywhere and name in self.upheld(up)
+        is_absurd = any(self.rivals(group) & group for group in groups)
+        return is_futile or is_absurd or super()._is_left_out(command, name, up)
+
+    def do(self, command: str, name: str) -> None:
         up, before, verb = self.up(), self.runs(), command.split()[-1]
         if self._is_left_out(command, name, up):
             return
@@ -130,13 +131,20 @@ class Mixture:
         ended, now = self._ended(verb, name, up), self.up()
         jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
         due = self.below(jobs, PULLS, but=up - jobs)
-        self.waiting = (self.waiting | ended) - ({name} if verb != "kill-agent" else set())
-        may_come = self.below(self.waiting | due, PULLS) if due else set()
-        assert (up - ended) | due <= now <= (up - ended) | due | may_come, f"{self}: up are {now}"
+        ousted = up & self.above(self.rivals(due) & up, up)
+        may_go = ended | (up & self.above(self.rivals(self.below(jobs | self.waiting, PULLS)), up))
+        self.waiting = (self.waiting | ended | (up - now)) - self.rivals(due)
+        self.waiting -= {name} if verb != "kill-agent" else set()
+        upheld = self.upheld(now | self.waiting)  # what is to come back upholds already
+        may_come = self.below(self.waiting | due | upheld, PULLS) if due or upheld else set()
+        assert (up - may_go) | due <= now <= (up - ended - ousted) | may_come, f"{self}: up are {now}"
+        assert not self.rivals(now) & now, f"{self}: up are {now}"
         started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
-        assert started == dict.fromkeys(now - (up - ended), 1), f"{self}: started were {started}"
+        assert started.items() <= dict.fromkeys(now - (up - may_go), 1).items(), f"{self}: started {started}"
+        if verb == "stop" and name in up & self.upheld(now - set(self.everywhere)):
+            is_able = not self.rivals(self.below([name], PULLS)) and self.below([name], NEEDS) <= up
+            assert name in now or not is_able, f"{self}: {name} is not upheld"
         self.waiting -= now
-        assert all(self.below([unit], STOPS) - {unit} - now for unit in self.waiting), f"{self}: one is left"
         if verb != "kill-agent":
             self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now
 
@@ -149,6 +157,22 @@ class Mixture:
     ],
 )
 def test_each_command_does_what_it_says_whatever_the_keys(seed: int, nodes: str) -> None:
-    mixture = Mixture(seed, nodes)
-    for _ in range(16):
-        mixture.do(*mixture.draw())
+    play(Mixture(seed, nodes))
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_so_it_does_when_something_happens_to_a_node_meanwhile(seed: int) -> None:
+    play(Troubled(seed, LAYOUTS[seed % len(LAYOUTS)]))
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_move_restarts_what_goes_along_and_leaves_nothing_down(seed: int) -> None:
+    mixture = Moving(seed, LAYOUTS[seed % len(LAYOUTS)])
+    for name in UNITS:
+        mixture.do("start", name)
+    play(mixture)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_start_stops_rivals_and_only_what_is_upheld_comes_back(seed: int) -> None:
+    play(Contested(seed, LAYOUTS[seed % len(LAYOUTS)]))
