@@ -165,7 +165,7 @@ def test_so_it_does_when_something_happens_to_a_node_meanwhile(seed: int) -> Non
     play(Troubled(seed, LAYOUTS[seed % len(LAYOUTS)]))
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(10), 89, 100])
 def test_a_move_restarts_what_goes_along_and_leaves_nothing_down(seed: int) -> None:
     mixture = Moving(seed, LAYOUTS[seed % len(LAYOUTS)])
     for name in UNITS:

@@ -13,6 +13,7 @@ from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.rows import Row
 from synod.model.state import ClusterState
+from synod.model.unit import UP_STATES
 from synod.model.wishes import holder
 from synod.sim.checkers import is_active
 from synod.sim.violation import StuckError, ViolationError
@@ -128,6 +129,9 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
         return ""
     if running and row.spec.is_managed and any(row.lacks.values()):
         return f"{unit} runs on {running} without its ticket"
+    for name in row.reports if not row.spec.is_exclusive else ():
+        if (row.observed.get(name) in UP_STATES) != (name in running):
+            return f"{unit} runs on {running}, and the log has observed {row.observed}"
     if row.spec.is_exclusive:
         granted = sorted(grant.node for grant in row.grants.values())
         if any(name not in granted for name in running):
