@@ -246,9 +246,10 @@ def test_synodctl_restart_starts_what_its_unit_wants_first(instances: int, key: 
     assert (places(world), world["c"].services.runs(u("web"))) == (("a", "b", "c"), 2)
 
 
-@BOTH
-def test_so_it_does_if_its_unit_is_up_before_the_await_has_asked(instances: int) -> None:
-    world = cluster(on("cache", "b", failure_limit=0), on("web", "c", wants="cache", instances=instances))
+@pytest.mark.parametrize("seed", [5, 30, 53])
+def test_so_it_does_if_its_unit_is_up_before_the_await_has_asked(seed: int) -> None:
+    world = cluster(on("cache", "b", failure_limit=0), on("web", "c", wants="cache"), seed=seed)
+    behave(world, "web", start_usec=0, stop_usec=0)
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(3 * SEC)
     world["b"].services.crash(u("cache"))

@@ -23,10 +23,12 @@ from scenario import (
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import views
+from synod.engine.along import Along
 from synod.engine.barriers import Barriers
 from synod.engine.effects import RunJob
 from synod.engine.events import DevicesLoaded
 from synod.engine.exports import Exports
+from synod.engine.proposals import Proposals
 from synod.engine.requests import Drain, PauseAll, StartUnits, StopUnits
 from synod.model.shares import Share
 from synod.model.spec import UnitSpec
@@ -321,7 +323,9 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
     systemctl(world, "a", "start", "db")
     node, db = node_of(world, "a"), u("db")
     desk = node.desk
-    exports = Exports(desk, node.readiness, Barriers(desk, node.readiness, node.ledger))
+    barriers = Barriers(desk, node.readiness, node.ledger)
+    along = Along(desk, node.readiness, barriers, Proposals(desk.me, "test", lambda *_: None))
+    exports = Exports(desk, node.readiness, barriers, along)
     desk.note(LocalUnit(unit=hold_of(db)))
     opened, starts = dict(desk.gates), []
     for gates in (opened, opened, {}, opened):

@@ -113,7 +113,8 @@ def unrest(world: World) -> list[str]:
             return [f"{machine.name} is busy"]
         if is_active(machine, FUSE) and not _needs_fuse(machine.agent.node):
             return [f"the fuse of {machine.name} burns for nothing"]
-    return [reason for unit in node.state.rows if (reason := _unrest_of(world, node, unit))]
+    reasons = (_unrest_of(world, node, unit) or _untold(world, row) for unit, row in node.state.rows.items())
+    return [reason for reason in reasons if reason]
 
 
 def _needs_fuse(node: Node) -> bool:
@@ -129,9 +130,6 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
         return ""
     if running and row.spec.is_managed and any(row.lacks.values()):
         return f"{unit} runs on {running} without its ticket"
-    for name in row.reports if not row.spec.is_exclusive else ():
-        if (row.observed.get(name) in UP_STATES) != (name in running):
-            return f"{unit} runs on {running}, and the log has observed {row.observed}"
     if row.spec.is_exclusive:
         granted = sorted(grant.node for grant in row.grants.values())
         if any(name not in granted for name in running):
@@ -146,6 +144,15 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
             return f"{unit} is waiting: {verdict.text}"
         if row.spec.is_exclusive and verdict.prospect is Prospect.UP and not running:
             return f"{unit} is said to be up and is not"
+    return ""
+
+
+def _untold(world: World, row: Row) -> str:
+    """Say where the log is wrong about what runs everywhere: rivals and requisites go by it."""
+    names = row.reports if row.spec is not None and not row.spec.is_exclusive else ()
+    for name in names:
+        if (row.observed.get(name) in UP_STATES) != is_active(world[name], row.unit):
+            return f"the log takes {row.unit} for {row.observed.get(name)} on {name}"
     return ""
 
 
