@@ -2,7 +2,7 @@
 """synodctl stop --wait: success means that nothing of the unit runs."""
 
 import pytest
-from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
+from scenario import SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.engine.requests import StartUnits, StopUnits
@@ -78,3 +78,16 @@ def test_who_waits_for_the_stop_of_what_is_upheld(instances: int | None, answer:
     stop = world.synodctl("c", StopUnits(unit=u("db"), is_waiting=True))
     world.run(2 * SEC)
     assert ((stop.status, stop.answer), where(world, "db")) == (answer, "a")
+
+
+def test_it_waits_for_copies_that_ran_before_they_were_annotated() -> None:
+    world = cluster()
+    behave(world, "db", stop_usec=3 * SEC)
+    for node in "ab":
+        world[node].files.plain[u("db")] = None
+        assert systemctl(world, node, "start", "db").status == 0
+    for node in "abc":
+        world[node].reload({u("db"): spec("db")})
+    world.run(3 * SEC)
+    call = stop(world)
+    assert (call.status, (call.ended - call.begun) // SEC) == (0, 3)

@@ -58,7 +58,7 @@ class Halts:
         """List the nodes on which an instance without a grant may run."""
         spec, nodes = row.spec, self._desk.state.nodes
         if spec is None or spec.is_exclusive:
-            return []
+            return sorted(row.found)
         # A node may be lost before it has told of a start.
         said = {name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST} | row.observed
         alive = (name for name in sorted(said) if not row.has_ended_on(name))
