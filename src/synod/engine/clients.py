@@ -8,7 +8,7 @@ While it waits, the client is told what for.
 from typing import Final
 
 from synod.base.exits import ExitStatus
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.boot import BootWishes
@@ -19,6 +19,7 @@ from synod.engine.grace import Grace
 from synod.engine.halts import Halts
 from synod.engine.herald import Herald
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
+from synod.engine.launches import Launches
 from synod.engine.leftovers import Leftovers
 from synod.engine.lobby import STATUS_USEC, Lobby
 from synod.engine.memos import Memos
@@ -34,7 +35,6 @@ from synod.engine.verdict import Judge, Prospect, Verdict
 from synod.engine.waiting import NEVER, Waiting
 from synod.engine.wishing import Wishing
 from synod.model.command import Ending
-from synod.model.rows import barred
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit import AUTO_RESTART, bound_of, mirror_of
 
@@ -74,6 +74,7 @@ class Clients:
         self.lobby: Final = Lobby(desk, mirrors, self._resumption)
         self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
         self._halts = Halts(desk, readiness, self.lobby)
+        self._launches = Launches(desk, readiness, judge, self.lobby)
         self._spares = Spares(desk)
         self._judge_at = NEVER
         self._is_put_off = False
@@ -253,6 +254,8 @@ class Clients:
             self.lobby.show(one, f"waiting for news: {verdict.text}")
         elif verdict.prospect is Prospect.HOPELESS:
             self.lobby.end(one, ExitStatus.FAILURE, verdict.text)
+        elif isinstance(one.request, StartUnits):
+            self._launches.look_at(one, verdict)
         elif verdict.prospect is Prospect.WAITING:
             self._wait_on(one, verdict.text)
         elif isinstance(one.request, Place):
@@ -262,24 +265,6 @@ class Clients:
             elif (spec is not None and spec.is_exclusive) and not self._readiness.exported(one.unit):
                 where = ", ".join(self._readiness.holders(one.unit))
                 self.lobby.end_away(one, f"{one.unit} runs on {where}, not here")
-        elif isinstance(one.request, StartUnits):
-            missing = self._missing(one)
-            if missing:
-                self.lobby.show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
-            else:
-                self.lobby.end(one, ExitStatus.SUCCESS, "")
-
-    def _missing(self, one: Waiting) -> list[NodeName]:
-        """List the nodes without the instance that ``synodctl start`` wants there (Instances=all)."""
-        row = self._desk.row(one.unit)
-        if not isinstance(one.request, StartUnits) or row.spec is None or row.spec.is_exclusive:
-            return []
-        holders, nodes = self._readiness.holders(one.unit), self._desk.state.nodes
-        return [
-            name
-            for name in sorted(row.reports)
-            if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
-        ]
 
     def _wait_on(self, one: Waiting, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""

@@ -35,6 +35,8 @@ class Waiting:
     """When its wish is said at the latest; never, if it was said or nobody needs it."""
     news_until: Usec = NEVER
     """Until when other nodes may report what this one has just told them of."""
+    ended_at: Usec = NEVER
+    """Since when all instances that it waits for are said to be down."""
     revision: int = 0
     """The entry of its own wish, if it needed one."""
     overrules: int = 0

@@ -1,0 +1,67 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl start --wait``: of what runs everywhere it is over when each node has said how it went.
+
+A node tells the log only the state of its instance. That one is inactive again may mean that it has done its
+work, was skipped for a condition, or lacked something there: the outcome is unknown, not a failure.
+"""
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
+from synod.engine.desk import Desk
+from synod.engine.lobby import Lobby
+from synod.engine.readiness import Readiness
+from synod.engine.verdict import FAILURE_USEC, Judge, Prospect, Verdict
+from synod.engine.waiting import NEVER, Waiting
+from synod.model.rows import Row, barred
+
+
+class Launches:
+    """Answers those who wait for a start that is in the log."""
+
+    def __init__(self, desk: Desk, readiness: Readiness, judge: Judge, lobby: Lobby) -> None:
+        self._desk = desk
+        self._readiness = readiness
+        self._judge = judge
+        self._lobby = lobby
+
+    def look_at(self, one: Waiting, verdict: Verdict) -> None:
+        """End the wait for a start that is not hopeless, or say what it is for."""
+        row = self._desk.row(one.unit)
+        missing = self._missing(row)
+        if self._is_over(one, row, missing):
+            self._end(one, row, missing)
+        elif verdict.prospect is Prospect.WAITING:
+            self._lobby.show(one, verdict.text)
+        elif missing:
+            self._lobby.show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
+        else:
+            self._lobby.end(one, ExitStatus.SUCCESS, "")
+
+    def _missing(self, row: Row) -> list[NodeName]:
+        """List the nodes without the instance that is wanted there; none for an exclusive unit."""
+        if row.spec is None or row.spec.is_exclusive:
+            return []
+        holders, nodes = self._readiness.holders(row.unit), self._desk.state.nodes
+        return [
+            name
+            for name in sorted(row.reports)
+            if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
+        ]
+
+    def _is_over(self, one: Waiting, row: Row, missing: list[NodeName]) -> bool:
+        """Whether no further instance will come up. An end has to stand: it may be of the run before."""
+        now = self._desk.now
+        have_ended = bool(missing) and all(map(row.has_ended_on, missing))
+        if not have_ended or self._judge.hindrance(one.unit) is not None or self._judge.has_rival(one.unit):
+            one.ended_at = NEVER
+            return False
+        one.ended_at = one.ended_at or now
+        return one.ended_at + FAILURE_USEC <= now
+
+    def _end(self, one: Waiting, row: Row, missing: list[NodeName]) -> None:
+        """Say what has become of the instances that are not up."""
+        if failed := [name for name in missing if row.observed[name] == "failed"]:
+            self._lobby.end(one, ExitStatus.FAILURE, f"{one.unit} has failed on {', '.join(failed)}")
+        else:
+            text = f"{one.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
+            self._lobby.end(one, ExitStatus.OUTCOME_UNKNOWN, text)

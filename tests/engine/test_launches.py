@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""synodctl start --wait with Instances=all: it waits for every node, and for none in vain."""
+
+import pytest
+from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
+
+from synod.base.exits import ExitStatus
+from synod.engine.requests import StartUnits
+from synod.sim.world import Call, World
+
+UNKNOWN = "db.service is inactive on {}; the journal there says whether it ran"
+
+
+def start(world: World) -> Call:
+    return synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
+
+
+@pytest.mark.parametrize(("node", "behaviour", "answer"), [
+    ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b")),
+    ("b", {"is_skipped": True}, (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN.format("b"))),
+    (None, {"is_brief": True}, (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN.format("a, b"))),
+])  # fmt: skip
+def test_an_instance_that_does_not_come_up_is_told_of(
+    node: str | None, behaviour: dict[str, int], answer: tuple[int, str]
+) -> None:
+    world = cluster(on("db", "a", "b", instances=None))
+    world.run(3 * SEC)
+    behave(world, "db", node, **behaviour)
+    for _ in range(2):  # the second time no state changes
+        call = start(world)
+        assert ((call.status, call.answer), call.ended - call.begun < 3 * SEC) == (answer, True)
+
+
+@pytest.mark.parametrize("slow", ["db", "cache", "rival"])
+@pytest.mark.parametrize("seed", range(2))
+def test_the_end_of_the_run_before_is_not_taken_for_it(slow: str, seed: int) -> None:
+    db = on("db", "a", "b", instances=None, wants="cache", after="cache")
+    world = cluster(db, on("cache", "c"), on("rival", "c", conflicts="db"), seed=seed)
+    world.run(3 * SEC)
+    assert start(world).status == 0
+    world.run(SEC)
+    if slow == "rival":
+        behave(world, slow, stop_usec=4 * SEC)
+        assert systemctl(world, "c", "start", slow).status == 0
+    else:
+        behave(world, slow, start_usec=4 * SEC)
+        assert systemctl(world, "c", "stop", "cache").status == 0
+        world["b"].services.crash(u("db"))
+    assert (start(world).status, where(world, "db")) == (0, "ab")
