@@ -47,3 +47,15 @@ def test_the_end_of_the_run_before_is_not_taken_for_it(slow: str, seed: int) -> 
         assert systemctl(world, "c", "stop", "cache").status == 0
         world["b"].services.crash(u("db"))
     assert (start(world).status, where(world, "db")) == (0, "ab")
+
+
+@pytest.mark.parametrize("behaviour", ["is_brief", "is_skipped"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_what_only_wants_it_starts_when_all_have_ended(behaviour: str, instances: int | None) -> None:
+    web = on("web", "c", wants="db", after="db", instances=instances)
+    world = cluster(on("db", "a", "b", instances=None), web)
+    world.run(3 * SEC)
+    behave(world, "db", **{behaviour: True})
+    behave(world, "db", "b", start_usec=4 * SEC)
+    call, least = systemctl(world, "c", "start", "web"), 4 * SEC if behaviour == "is_brief" else 0
+    assert (call.status, where(world, "web"), least < call.ended - call.begun < 7 * SEC) == (0, "c", True)

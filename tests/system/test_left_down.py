@@ -5,7 +5,9 @@ import time
 
 import pytest
 
-from .conftest import ONE_RELEASE, SPARES, Cluster
+from synod.base.exits import ExitStatus
+
+from .conftest import ONE_RELEASE, SPARES, STARTED, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 
@@ -56,6 +58,16 @@ def test_who_waits_for_the_stop_finds_the_instance_down(cluster: Cluster) -> Non
         cluster.ok("node1", "synodctl", "start", "--wait", "each.service")
         cluster.ok("node1", "synodctl", "stop", "--wait", "each.service")
         assert cluster.property("node2", "each.service", "ActiveState") == "inactive"
+
+
+def test_a_command_that_runs_everywhere_is_not_waited_for_when_it_has_ended(cluster: Cluster) -> None:
+    files, _ = pair("", "Wants=each.service\nAfter=each.service\n", is_alone=False)
+    with cluster.units(files | {"each.service": f"{EACH}[Service]\nType=oneshot\nExecStart=/bin/sleep 2\n"}):
+        cluster.ok("node1", "systemctl", "start", "other.service", timeout=20)
+        done = cluster.last("node2", "each.service", STARTED)
+        assert done < cluster.last("node1", "other.service", STARTED)
+        waited = cluster.run("node3", "synodctl", "start", "--wait", "each.service", timeout=20)
+        assert waited.returncode == ExitStatus.OUTCOME_UNKNOWN
 
 
 def test_the_restart_by_synodctl_starts_what_is_wanted(cluster: Cluster) -> None:

@@ -271,7 +271,8 @@ class Clients:
         is_known = one.asked_at + STATUS_USEC <= self._desk.now  # by then there is news of who needs it
         has_failed = is_known and self._readiness.under_way(one.unit) == {AUTO_RESTART}
         is_in_vain = one.is_optional and not self._judge.is_rising(one.unit)
-        if is_in_vain or (has_failed and self._is_optional(one.request)):
+        is_over = has_failed or (isinstance(one.request, Want) and self._launches.is_over(one))
+        if is_in_vain or (is_over and self._is_optional(one.request)):
             self.lobby.end(one, ExitStatus.FAILURE, text)
         else:
             self.lobby.show(one, text)

@@ -28,7 +28,7 @@ class Launches:
         """End the wait for a start that is not hopeless, or say what it is for."""
         row = self._desk.row(one.unit)
         missing = self._missing(row)
-        if self._is_over(one, row, missing):
+        if self.is_over(one):
             self._end(one, row, missing)
         elif verdict.prospect is Prospect.WAITING:
             self._lobby.show(one, verdict.text)
@@ -48,9 +48,10 @@ class Launches:
             if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
         ]
 
-    def _is_over(self, one: Waiting, row: Row, missing: list[NodeName]) -> bool:
+    def is_over(self, one: Waiting) -> bool:
         """Whether no further instance will come up. An end has to stand: it may be of the run before."""
-        now = self._desk.now
+        row, now = self._desk.row(one.unit), self._desk.now
+        missing = self._missing(row)
         have_ended = bool(missing) and all(map(row.has_ended_on, missing))
         if not have_ended or self._judge.hindrance(one.unit) is not None or self._judge.has_rival(one.unit):
             one.ended_at = NEVER
