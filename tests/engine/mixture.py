@@ -154,15 +154,21 @@ class Mixture:
         if self._is_left_out(command, name, up):
             return
         self._type(command, name)
+        started = self.started_since(before)
+        self._check(verb, name, up, started)
+        if verb != "kill-agent":
+            self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - self.up()
+
+    def started_since(self, before: dict[str, int]) -> dict[str, int]:
+        return {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
+
+    def _check(self, verb: str, name: str, up: set[str], started: dict[str, int]) -> None:
         ended, now = self._ended(verb, name, up), self.up()
         jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
         due = self.below(jobs, PULLS, but=up - jobs)
         self.waiting = (self.waiting | ended) - ({name} if verb != "kill-agent" else set())
         may_come = self.below(self.waiting | due, PULLS) if due else set()
         assert (up - ended) | due <= now <= (up - ended) | due | may_come, f"{self}: up are {now}"
-        started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
         assert started == dict.fromkeys(now - (up - ended), 1), f"{self}: started were {started}"
         self.waiting -= now
         assert all(self.below([unit], STOPS) - {unit} - now for unit in self.waiting), f"{self}: one is left"
-        if verb != "kill-agent":
-            self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now

@@ -78,7 +78,7 @@ class Moving(Mixture):
         self.typed.append(f"{command} {name} on {home}")
         self._send_away(command, name, ExitStatus.REFUSED if is_stranded else ExitStatus.SUCCESS)
         assert self.up() == up, f"{self}: up are {self.up()}"
-        started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
+        started = self.started_since(before)
         most = dict.fromkeys(() if is_stranded else falling, 1)
         # The loss of a node is no job: what is not bound runs on.
         is_right = started.items() <= most.items() if command == "power loss" else started == most
@@ -123,11 +123,7 @@ class Contested(Mixture):
         is_absurd = any(self.rivals(group) & group for group in groups)
         return is_futile or is_absurd or super()._is_left_out(command, name, up)
 
-    def do(self, command: str, name: str) -> None:
-        up, before, verb = self.up(), self.runs(), command.split()[-1]
-        if self._is_left_out(command, name, up):
-            return
-        self._type(command, name)
+    def _check(self, verb: str, name: str, up: set[str], started: dict[str, int]) -> None:
         ended, now = self._ended(verb, name, up), self.up()
         jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
         due = self.below(jobs, PULLS, but=up - jobs)
@@ -139,14 +135,11 @@ class Contested(Mixture):
         may_come = self.below(self.waiting | due | upheld, PULLS) if due or upheld else set()
         assert (up - may_go) | due <= now <= (up - ended - ousted) | may_come, f"{self}: up are {now}"
         assert not self.rivals(now) & now, f"{self}: up are {now}"
-        started = {unit: runs - before[unit] for unit, runs in self.runs().items() if runs != before[unit]}
         assert started.items() <= dict.fromkeys(now - (up - may_go), 1).items(), f"{self}: started {started}"
         if verb == "stop" and name in up & self.upheld(now - set(self.everywhere)):
             is_able = not self.rivals(self.below([name], PULLS)) and self.below([name], NEEDS) <= up
             assert name in now or not is_able, f"{self}: {name} is not upheld"
         self.waiting -= now
-        if verb != "kill-agent":
-            self.crashed = (self.crashed - {name} | ({name} if verb == "crash" else set())) - now
 
 
 @pytest.mark.parametrize(
