@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl stop --wait``: whether the unit is down, so that its data may be touched.
 
-Of an exclusive unit the grant tells. An instance of what runs everywhere ceases to be up for others when
-its barrier begins, long before it is down: there it takes what the log has observed.
+Of an exclusive unit its grants tell, and the copies that were found. An instance of what runs everywhere
+ceases to be up for others when its barrier begins, long before it is down: there the log's observations do.
 """
 
 from typing import Final

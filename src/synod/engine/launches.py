@@ -16,7 +16,7 @@ from synod.model.rows import Row, barred
 
 
 class Launches:
-    """Answers those who wait for a start that is in the log."""
+    """Answers synodctl start, and tells an await when no instance is coming."""
 
     def __init__(self, desk: Desk, readiness: Readiness, judge: Judge, lobby: Lobby) -> None:
         self._desk = desk
