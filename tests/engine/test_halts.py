@@ -5,7 +5,8 @@ import pytest
 from scenario import SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
-from synod.engine.requests import StartUnits, StopUnits
+from synod.base.ids import NodeName
+from synod.engine.requests import ConfirmOff, StartUnits, StopUnits
 from synod.sim.world import Call, World
 
 
@@ -38,8 +39,13 @@ def test_what_runs_on_a_lost_node_is_unknown() -> None:
     for _ in range(2):  # before its lease is over, and after
         call = stop(world)
         assert (call.status, where(world, "db")) == (ExitStatus.OUTCOME_UNKNOWN, "")
-        assert call.answer == "whether db.service is down on b is unknown: nothing is heard from there"
+        assert call.answer == (
+            "db.service may still run on b, from where nothing is heard; "
+            "if b has no power: synodctl confirm-off b --yes"
+        )
         world.run(20 * SEC)
+    assert synodctl(world, "a", ConfirmOff(node=NodeName("b"))).status == 0
+    assert stop(world).status == 0
 
 
 @pytest.mark.parametrize("how", ["shut down", "lost, and may not run it"])

@@ -16,7 +16,7 @@ def start(world: World) -> Call:
 
 
 @pytest.mark.parametrize(("node", "behaviour", "answer"), [
-    ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b")),
+    ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; the journal there says why")),
     ("b", {"is_skipped": True}, (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN.format("b"))),
     (None, {"is_brief": True}, (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN.format("a, b"))),
 ])  # fmt: skip

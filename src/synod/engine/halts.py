@@ -49,7 +49,8 @@ class Halts:
         elif self._readiness.is_up(one.unit) or self._is_used(one.unit) or self._desk.now < one.news_until:
             return
         elif lost:
-            text = f"whether {one.unit} is down on {', '.join(lost)} is unknown: nothing is heard from there"
+            cure = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
+            text = f"{one.unit} may still run on {', '.join(lost)}, from where nothing is heard; {cure}"
             self._lobby.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
         else:
             self._lobby.end(one, ExitStatus.SUCCESS, "")

@@ -62,7 +62,8 @@ class Launches:
     def _end(self, one: Waiting, row: Row, missing: list[NodeName]) -> None:
         """Say what has become of the instances that are not up."""
         if failed := [name for name in missing if row.observed[name] == "failed"]:
-            self._lobby.end(one, ExitStatus.FAILURE, f"{one.unit} has failed on {', '.join(failed)}")
+            text = f"{one.unit} has failed on {', '.join(failed)}; the journal there says why"
+            self._lobby.end(one, ExitStatus.FAILURE, text)
         else:
             text = f"{one.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
             self._lobby.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
