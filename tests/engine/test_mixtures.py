@@ -166,6 +166,6 @@ def test_a_move_restarts_what_goes_along_and_leaves_nothing_down(seed: int) -> N
     play(mixture)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(12), 16, 28, 39])
 def test_a_start_stops_rivals_and_only_what_is_upheld_comes_back(seed: int) -> None:
     play(Contested(seed, LAYOUTS[seed % len(LAYOUTS)]))
