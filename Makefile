@@ -79,8 +79,11 @@ faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (15 
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
+# make faults-crowd LOAD=4 has four busy loops compete with the nodes.
+LOAD := 0
 faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --load $(LOAD) --deb $(BUILD)/synod_*_all.deb \
+		--output $(BUILD)/faults-crowd
 
 LOG_FAULTS := 85
 faults-log: host ## LOG_FAULTS recorded faults under the log alone, embedded and in etcd, with clients that are judged (16 minutes)

@@ -6,10 +6,13 @@ wrong, with exit status 1. The journals of the nodes go to build/faults-crowd/.
 """
 
 import argparse
+import contextlib
 import json
+import os
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from conformance.stage import form
@@ -24,6 +27,7 @@ def main() -> int:
     """Play all events."""
     parser = argparse.ArgumentParser(prog="make faults-crowd", description="Faults among many units.")
     parser.add_argument("--units", type=int, default=1000, help="how many run (default: 1000)")
+    parser.add_argument("--load", type=int, default=0, help="busy loops beside the nodes (default: 0)")
     parser.add_argument("--release", default="bookworm", help="of the nodes (default: bookworm)")
     parser.add_argument("--deb", type=Path, required=True, help="package of Synod")
     parser.add_argument("--output", type=Path, default=Path("build/faults-crowd"), help="for the journals")
@@ -36,13 +40,24 @@ def main() -> int:
         with Lab("crowd") as lab:
             lab.up(nodes=len(NODES), release=options.release, deb=options.deb)
             form(lab)
-            figures = _play_all(Stage(lab, options.units))
+            with _busy(options.load):
+                figures = {"load": options.load} | _play_all(Stage(lab, options.units))
             _keep_journals(lab, options.output)
     except SynodError as error:
         print(f"faults-crowd: {error}", file=sys.stderr)
         return int(error.exit_status)
     print(json.dumps({"bench": "faults-crowd", "figures": figures}), flush=True)
     return 1 if figures["wrong"] else 0
+
+
+@contextlib.contextmanager
+def _busy(count: int) -> Iterator[None]:
+    """Have processes compete for the processors, each as a session; they end with this one in any case."""
+    argv = ("/bin/sh", "-c", f"while kill -0 {os.getpid()}; do :; done 2>/dev/null")
+    with contextlib.ExitStack() as loops:
+        for _ in range(count):
+            loops.callback(loops.enter_context(subprocess.Popen(argv, start_new_session=True)).kill)
+        yield
 
 
 def _play_all(stage: Stage) -> dict[str, float]:
