@@ -23,9 +23,9 @@ def fuse() -> Iterator[subprocess.Popen[bytes]]:
 async def test_a_fuse_that_outlives_its_time_resets_the_machine(fuse: subprocess.Popen[bytes]) -> None:
     resets: list[str] = []
     backstop = Backstop(lambda: resets.append("reset"), SPAN_SEC)
-    for _ in range(4):
-        backstop.fed(fuse.pid)
-        await asyncio.sleep(SPAN_SEC / 2)
+    for _ in range(3):
+        backstop.fed(fuse.pid, SPAN_SEC)
+        await asyncio.sleep(SPAN_SEC * 1.5)
     assert not resets
     await asyncio.sleep(SPAN_SEC)
     assert resets == ["reset"]
@@ -33,7 +33,7 @@ async def test_a_fuse_that_outlives_its_time_resets_the_machine(fuse: subprocess
 
 async def test_a_fuse_that_was_put_out_resets_nothing(fuse: subprocess.Popen[bytes]) -> None:
     resets: list[str] = []
-    Backstop(lambda: resets.append("reset"), SPAN_SEC).fed(fuse.pid)
+    Backstop(lambda: resets.append("reset"), SPAN_SEC).fed(fuse.pid, 0)
     fuse.kill()
     fuse.wait()
     await asyncio.sleep(SPAN_SEC * 1.5)
@@ -43,7 +43,7 @@ async def test_a_fuse_that_was_put_out_resets_nothing(fuse: subprocess.Popen[byt
 async def test_a_new_fuse_is_not_held_to_the_time_of_the_last(fuse: subprocess.Popen[bytes]) -> None:
     resets: list[str] = []
     backstop = Backstop(lambda: resets.append("reset"), SPAN_SEC)
-    backstop.fed(fuse.pid)
+    backstop.fed(fuse.pid, 0)
     backstop.follow(os.getpid())
     await asyncio.sleep(SPAN_SEC * 1.5)
     assert not resets
@@ -52,7 +52,7 @@ async def test_a_new_fuse_is_not_held_to_the_time_of_the_last(fuse: subprocess.P
 async def test_a_process_that_nobody_reaps_resets_the_machine(fuse: subprocess.Popen[bytes]) -> None:
     reset = asyncio.Event()
     backstop = Backstop(reset.set, SPAN_SEC)
-    backstop.fed(fuse.pid)
+    backstop.fed(fuse.pid, 0)
     fuse.kill()
     backstop.follow(fuse.pid)
     await asyncio.wait_for(reset.wait(), 5)

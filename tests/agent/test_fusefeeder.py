@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from synod.agent.backstop import Backstop
-from synod.agent.fusefeeder import SILENT_FEEDS, FuseFeeder
+from synod.agent.fusefeeder import BARRIER_SEC, SILENT_FEEDS, FuseFeeder
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.clock import now
 
@@ -29,6 +29,7 @@ class Manager:
         self.socket.bind(str(self.path))
         self.fuse = subprocess.Popen(("sleep", "60"))
         self.fed: list[int] = []
+        self.spans: list[int] = []
         self.bus = asyncio.Event()
         self.bus.set()
         backstop = Backstop(reset=lambda: None)  # not the machine of the tests
@@ -42,17 +43,18 @@ class Manager:
         with contextlib.suppress(BlockingIOError):
             while True:  # the kernel closes a descriptor for which there is no room
                 text, (sender,), _, _ = self.socket.recvmsg(100, socket.CMSG_SPACE(_CREDENTIALS.size))
-                if text == b"WATCHDOG=1":
+                if text.startswith(b"WATCHDOG"):
                     self.fed.append(_CREDENTIALS.unpack(sender[2])[0])
+                    self.spans.append(int(text.split()[0].removeprefix(b"WATCHDOG_USEC=")))
 
     async def feed(self, seconds: float = 3, *, busy_sec: float = 0) -> list[int]:
         """Return the processes that were fed, while PID 1 read nothing at first."""
         loop, self.fed = asyncio.get_running_loop(), []
         self.feeder.feed(Usec(now() + int(seconds * USEC_PER_SEC)))
-        tasks = set(self.feeder._tasks)
         await asyncio.sleep(busy_sec)
         loop.add_reader(self.socket, self.read)
-        await asyncio.gather(*tasks)
+        assert self.feeder._feeding is not None
+        await self.feeder._feeding
         loop.remove_reader(self.socket)
         self.read()
         return self.fed
@@ -74,6 +76,19 @@ async def test_a_manager_that_stands_still_finds_no_old_feed_when_it_goes_on(man
     assert await manager.feed() == [manager.fuse.pid]
     assert await manager.feed(0.05, busy_sec=0.1) == []
     assert await manager.feed() == [manager.fuse.pid]
+
+
+@pytest.mark.parametrize("busy_sec", [0.3, BARRIER_SEC + 0.1])
+async def test_a_late_feed_says_what_is_left_of_the_lease(manager: Manager, busy_sec: float) -> None:
+    assert await manager.feed(10, busy_sec=busy_sec) == [manager.fuse.pid]
+    assert 0 < manager.spans[0] <= (10 - busy_sec) * USEC_PER_SEC
+
+
+async def test_renewals_that_wait_together_are_one_feed_for_the_last(manager: Manager) -> None:
+    manager.feeder.feed(Usec(now() + USEC_PER_SEC))
+    await asyncio.sleep(0.1)
+    assert await manager.feed(60) == [manager.fuse.pid]
+    assert manager.spans[0] > USEC_PER_SEC
 
 
 async def test_a_manager_that_is_too_busy_for_questions_is_fed(

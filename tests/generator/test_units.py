@@ -142,10 +142,10 @@ def test_the_fuse_needs_nobody():
 
 
 def test_the_fuse_ends_before_the_lease():
-    """It is fed at the answer, and the lease counts from the request."""
+    """Also one that is never fed: it was lit before the lease was asked for."""
     timing = LeaseTiming()
     watchdog = parse_span(load("synod-fuse.service").value("Service", "WatchdogSec"))
-    assert watchdog + timing.answer <= timing.lease
+    assert watchdog + timing.spare <= timing.lease
 
 
 def test_only_the_watchdog_means_that_the_lease_ran_out():

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What else of a host has a say: logind, which may refuse or put off a shutdown, and the message bus."""
+"""What else of a host has a say: logind, which may refuse or put off a shutdown, the bus, and PID 1."""
 
+import os
+import signal
 import time
 from collections.abc import Iterator
 
@@ -106,3 +108,15 @@ def test_behind_a_frozen_message_bus_a_lost_lease_still_resets_the_node(frozen: 
     for other in ("node1", "node3"):
         frozen.lab.cut("node2", other)
     frozen.wait(lambda: not frozen.lab.is_on("node2"), "the fuse blows", timeout=LEASE_SEC + 1)
+
+
+def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
+    """As between long runs of jobs; most of these moments come long after a renewal of the lease."""
+    web, pid = running.invocation("node2", "web.service"), running.lab.pid("node2")
+    for seconds in (2.5, 2.7, 2.6, 2.8):
+        os.kill(pid, signal.SIGSTOP)
+        time.sleep(seconds)
+        assert running.lab.is_on("node2")
+        os.kill(pid, signal.SIGCONT)
+        running.run("node2", "systemctl", "is-system-running")
+    assert running.invocation("node2", "web.service") == web

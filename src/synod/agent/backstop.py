@@ -16,11 +16,8 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-OVERDUE_SEC: Final = 5.05
-"""After the last feed: WatchdogSec= of the fuse, how late a timer of PID 1 may be, and its kill.
-
-Others take over 5.55 s after the request for the lease that the feed followed within 0.25 s.
-"""
+OVERDUE_SEC: Final = 0.3
+"""After the end of the fuse: how late a timer of PID 1 may be, and its kill. Others wait 0.5 s longer."""
 TOLD_SEC: Final = 0.05
 """How long the journal may take to hear of it."""
 RB_AUTOBOOT: Final = 0x01234567
@@ -57,12 +54,12 @@ class Backstop:
         ends.register(self._process, select.POLLIN)
         return 0 if ends.poll(0) else self._pid
 
-    def fed(self, pid: int) -> None:
-        """Expect the end of the fuse's process, unless it is fed again in time."""
+    def fed(self, pid: int, seconds: float) -> None:
+        """Expect the end of the fuse's process in so many seconds, unless it is fed again."""
         if self._timer is not None:
             self._timer.cancel()
         self.follow(pid)
-        self._timer = asyncio.get_running_loop().call_later(self._overdue_sec, self._look)
+        self._timer = asyncio.get_running_loop().call_later(seconds + self._overdue_sec, self._look)
 
     def follow(self, pid: int) -> None:
         """Take a process for that of the fuse; nothing is expected of a new one before it is fed."""

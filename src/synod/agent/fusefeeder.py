@@ -3,8 +3,9 @@
 
 sd_notify(3) lets a privileged process send for another one. So the fuse needs no program of ours, and a feed
 is one datagram: no job, and no line in the journal. A PID 1 that stands still takes old feeds for new ones
-when it goes on, so there is no feed before it has shown that it reads them (safety rule 3.6). Which process
-it is, PID 1 has to say once; where the message bus stands still, systemctl(1) asks, which does without.
+when it goes on, so there is no feed before it has shown that it reads them (safety rule 3.6); each says how
+much of the lease is left by then. Which process it is, PID 1 has to say once; where the message bus stands
+still, systemctl(1) asks, which does without.
 """
 
 import asyncio
@@ -26,9 +27,10 @@ from synod.systemd.manager import Manager
 NOTIFY_SOCKET: Final = Path("/run/systemd/notify")
 SYSTEMCTL: Final = ("/usr/bin/systemctl", "show", "--property=MainPID", "--value", FUSE)
 BUS_SEC: Final = 0.08
-"""How long the bus may take before PID 1 is asked without it: a feed is worth something for 250 ms only."""
+"""How long the bus may take before PID 1 is asked without it."""
 SYSTEMCTL_SEC: Final = 2.0
-"""An answer that is too late for this feed serves the next one."""
+BARRIER_SEC: Final = 1.0
+"""After this long PID 1 is asked anew whether it reads."""
 RETRY_SEC: Final = 0.01
 """Between two attempts while the queue of PID 1's socket is full."""
 SILENT_FEEDS: Final = 10
@@ -39,7 +41,7 @@ _logger: Final = logging.getLogger(__name__)
 
 
 class FuseFeeder:
-    """One feed for each renewal of the lease."""
+    """Keeps the end of the fuse at that of the lease."""
 
     def __init__(
         self,
@@ -56,28 +58,36 @@ class FuseFeeder:
         """The last question on the bus."""
         self._feeds = 0
         """Since the bus has answered."""
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._until = Usec(0)
+        self._feeding: asyncio.Task[None] | None = None
 
     def feed(self, until: Usec) -> None:
-        """Put the reset off by the fuse's whole length, by ``until`` or not at all."""
-        task = asyncio.get_running_loop().create_task(self._feed(until))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        """Put the reset off to ``until`` as soon as PID 1 listens; a feed that still waits says this too."""
+        self._until = until
+        if self._feeding is None or self._feeding.done():
+            self._feeding = asyncio.get_running_loop().create_task(self._feed())
         self._feeds += 1
         if self._feeds == 2 * SILENT_FEEDS:
             _logger.warning("The message bus does not answer: %s", SILENCE)
         if self._feeds % SILENT_FEEDS == 0:
             self._question()
 
-    async def _feed(self, until: Usec) -> None:
+    async def _feed(self) -> None:
         pid = self._backstop.pid or await self._find_process()
-        with contextlib.suppress(TimeoutError):  # what is not fed burns: that is the safe side
-            async with asyncio.timeout((until - now()) / USEC_PER_SEC):
-                while pid:
-                    if await pass_barrier(self._path) and now() <= until and send_watchdog(self._path, pid):
-                        self._backstop.fed(pid)
-                        return
-                    await asyncio.sleep(RETRY_SEC)
+        while pid and pid == self._backstop.pid and now() < self._until:
+            if await self._is_reading():
+                span = Usec(self._until - now())
+                if send_watchdog(self._path, pid, span):
+                    self._backstop.fed(pid, span / USEC_PER_SEC)
+                    return
+            await asyncio.sleep(RETRY_SEC)
+
+    async def _is_reading(self) -> bool:
+        try:
+            async with asyncio.timeout(BARRIER_SEC):
+                return await pass_barrier(self._path)
+        except TimeoutError:
+            return False
 
     async def _find_process(self) -> int:
         """Ask PID 1 for the process of the fuse, on the bus if that answers; 0 when none is known."""

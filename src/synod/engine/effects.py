@@ -183,10 +183,7 @@ class Report:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FeedFuse:
-    """Put off the reset of this machine: its lease was renewed.
-
-    Not after ``until``: the fuse counts from the moment at which it is fed, the lease from an earlier one.
-    """
+    """Put off the reset of this machine to ``until``, and no further: its lease was renewed."""
 
     until: Usec
 

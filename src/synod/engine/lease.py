@@ -32,7 +32,7 @@ for that renewal twice as long at the most; any other gets a confirmation at onc
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 RENEW_USEC: Final = Usec(500 * USEC_PER_MSEC)
-ANSWER_USEC: Final = Usec(250 * USEC_PER_MSEC)
+SPARE_USEC: Final = Usec(250 * USEC_PER_MSEC)
 RESET_USEC: Final = Usec(500 * USEC_PER_MSEC)
 
 
@@ -44,8 +44,8 @@ class LeaseTiming:
     """At this age the fuse has reset the node. The same on all nodes."""
     renew: Usec = RENEW_USEC
     """Between two requests: three may be lost before anything stops."""
-    answer: Usec = ANSWER_USEC
-    """Answers that took longer are not used: the fuse counts from the answer, the lease from the request."""
+    spare: Usec = SPARE_USEC
+    """By how much the fuse is set to end before the lease: PID 1 counts from when it reads a feed."""
     stop_percent: int = 40
     """At this share of the lease the orderly stop begins: the rest is for the stop jobs."""
     drift_percent: int = 1
@@ -127,8 +127,8 @@ class Lease:
 
     @property
     def fed_until(self) -> Usec:
-        """Until when the fuse may be fed for the last renewal: it counts from there."""
-        return Usec((self._base if self._base is not None else 0) + self.timing.answer)
+        """Until when the last renewal lets the fuse burn, however late it was answered or is passed on."""
+        return Usec((self._base if self._base is not None else 0) + self.timing.lease - self.timing.spare)
 
     def was_asked_for(self, since: Usec) -> bool:
         """Whether the lease counts from this moment or a later one."""
@@ -185,7 +185,7 @@ class Lease:
     def hear_reply(self, message: LeaseReply) -> bool:
         """Take an answer; return whether it renewed the lease."""
         sent = self._sent.pop(message.nonce, None)
-        if sent is None or self.is_void or self._desk.now - sent > self.timing.answer:
+        if sent is None or self.is_void:
             return False
         if self._base is not None and sent <= self._base:
             return False

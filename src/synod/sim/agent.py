@@ -90,7 +90,7 @@ class Machine(Protocol):
     def opened(self, unit: UnitName) -> None:
         """Note that a grant file was written."""
 
-    def feed_fuse(self) -> None:
+    def feed_fuse(self, until: int) -> None:
         """Put off the reset."""
 
 
@@ -109,6 +109,7 @@ class Agent:
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = 0
+        self._fed_until = 0
         self.bus = Bus(machine, clock, dice, self._later, self.step, lambda: self.node.charges)
         self._unread: dict[Waiter, Exited] = {}
         """Waiters whose question cannot be understood before PID 1 answers."""
@@ -273,6 +274,7 @@ class Agent:
 
     def reconnected(self) -> None:
         """Read everything again: PID 1 is back; and take the questions that waited for it."""
+        self._do(self._feed_fuse)
         self._do(self.bus.connected)
         unread, self._unread = self._unread, {}
         for waiter, exited in unread.items():
@@ -312,7 +314,8 @@ class Agent:
             case effects.LogClosed():
                 machine.log_closed(effect)
             case effects.FeedFuse(until=until):
-                self._later(self._dice.below(3 * USEC_PER_MSEC), lambda: self._feed_fuse(until))
+                self._fed_until = until
+                self._later(self._dice.below(3 * USEC_PER_MSEC), self._feed_fuse)
             case effects.Fence(order=order, target=target):
                 self._fence(order, target)
             case effects.Reincarnated(boot=boot):
@@ -338,9 +341,9 @@ class Agent:
         if behaviour != "hangs":
             self._clock.after(self._dice.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
 
-    def _feed_fuse(self, until: int) -> None:
-        if self._clock.now <= until and not self.machine.is_reexecuting:
-            self.machine.feed_fuse()
+    def _feed_fuse(self) -> None:
+        if self._clock.now < self._fed_until and not self.machine.is_reexecuting:
+            self.machine.feed_fuse(self._fed_until)
 
     def _put_file(
         self, effect: _FileEffect

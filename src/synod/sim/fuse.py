@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The fuse of a machine: PID 1 resets it when synod-fuse.service was not fed for WatchdogSec=.
+"""The fuse of a machine: PID 1 resets it when synod-fuse.service was not fed in time.
 
 A timer of PID 1 is up to 250 ms late (sd_event_add_time(3), "accuracy"), and the last process ends a moment
 after the reset has begun.
@@ -35,9 +35,27 @@ class Fuse:
 
     def light(self) -> None:
         """Begin to burn."""
+        self._set(self._clock.now + FUSE_USEC)
+        self._watch()
+
+    def put_out(self) -> None:
+        """End without a reset."""
+        self._until = self._end = None
+
+    def feed(self, end: int) -> None:
+        """Take a keep-alive message, which may also bring the end nearer."""
+        if self._end is not None:
+            is_sooner = end < self._end
+            self._set(end)
+            if is_sooner:
+                self._watch()
+
+    def _set(self, end: int) -> None:
+        self._end, self._until = end, end + self._dice.below(LATE_USEC)
+
+    def _watch(self) -> None:
         self._lives += 1
         life = self._lives
-        self._put_off()
 
         def look() -> None:
             if self._until is None or life != self._lives:
@@ -47,17 +65,4 @@ class Fuse:
             else:
                 self._clock.after(self._dice.below(RESET_USEC), self._reset)
 
-        self._clock.after(FUSE_USEC, look)
-
-    def put_out(self) -> None:
-        """End without a reset."""
-        self._until = self._end = None
-
-    def feed(self) -> None:
-        """Take a keep-alive message."""
-        if self._until is not None:
-            self._put_off()
-
-    def _put_off(self) -> None:
-        self._end = self._clock.now + FUSE_USEC
-        self._until = self._end + self._dice.below(LATE_USEC)
+        self._clock.after(self.left, look)

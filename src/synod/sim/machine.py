@@ -362,9 +362,9 @@ class Machine:
         """How long the fuse burns on without being fed."""
         return self._fuse.left
 
-    def feed_fuse(self) -> None:
+    def feed_fuse(self, until: int) -> None:
         """Put off the reset: PID 1 got a keep-alive message."""
-        self._fuse.feed()
+        self._fuse.feed(until)
 
     def reset(self) -> None:
         """Reset the machine, as a fuse or a reboot --force --force does: everything ends, then it boots."""

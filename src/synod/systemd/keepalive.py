@@ -2,7 +2,7 @@
 """Keep-alive messages to PID 1 on behalf of another process, and whether PID 1 reads them now.
 
 PID 1 reads its notification socket before anything else, so it answers there while hundreds of jobs keep
-every question on the bus waiting. Source: sd_notify(3), WATCHDOG=1 and BARRIER=1; unix(7).
+every question on the bus waiting. Source: sd_notify(3), WATCHDOG_USEC= and BARRIER=1; unix(7).
 """
 
 import asyncio
@@ -11,11 +11,17 @@ import socket
 import struct
 from pathlib import Path
 
+from synod.base.usec import Usec
 
-def send_watchdog(path: Path, pid: int) -> bool:
-    """Send WATCHDOG=1 as if it came from a process, which needs CAP_SYS_ADMIN; return whether it left."""
+
+def send_watchdog(path: Path, pid: int, span: Usec) -> bool:
+    """Set a process's watchdog to end ``span`` after PID 1 has read this; return whether the message left.
+
+    To speak for another process needs CAP_SYS_ADMIN. A span that is over is not sent: 0 means no watchdog.
+    """
     credentials = struct.pack("iII", pid, os.getuid(), os.getgid())
-    return _send(path, b"WATCHDOG=1", socket.SCM_CREDENTIALS, credentials)
+    text = b"WATCHDOG_USEC=%d\nWATCHDOG=1" % span
+    return span > 0 and _send(path, text, socket.SCM_CREDENTIALS, credentials)
 
 
 async def pass_barrier(path: Path) -> bool:

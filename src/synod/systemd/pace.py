@@ -14,7 +14,7 @@ from typing import Final
 from synod.base.errors import SynodError
 
 BURST: Final = 16
-"""Jobs in one go: a feed may wait 250 ms, and on a busy node with 1,000 units each job took 25."""
+"""Jobs in one go, of which a feed may have to wait for all: on a busy node with 1,000 units 25 ms each."""
 REST_SEC: Final = 0.01
 """After a burst: PID 1 turns to its jobs only when it has nothing else to do."""
 PATIENCE_SEC: Final = 5.0
