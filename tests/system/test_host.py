@@ -18,6 +18,10 @@ FROZEN_SEC = 10
 
 LEASE_SEC = 5
 """LeaseSec=, at whose end nothing of the node may run any more."""
+FEED = """import sys
+from synod.systemd.keepalive import send_watchdog
+assert send_watchdog("/run/systemd/notify", int(sys.argv[1]), 3_000_000)
+"""
 
 
 def inhibit(cluster: Cluster, mode: str, seconds: int) -> None:
@@ -120,3 +124,15 @@ def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
         os.kill(pid, signal.SIGCONT)
         running.run("node2", "systemctl", "is-system-running")
     assert running.invocation("node2", "web.service") == web
+
+
+def test_a_short_feed_stays_short_when_pid_1_begins_anew(cluster: Cluster) -> None:
+    """Else a late feed would give the fuse its whole length after all."""
+    watched = "[Service]\nExecStart=/bin/sleep infinity\nWatchdogSec=1h\nWatchdogSignal=SIGKILL\n"
+    unit, node = "watched.service", "node3"
+    with cluster.units({unit: watched}, (node,)):
+        cluster.ok(node, "systemctl", "start", unit)
+        cluster.ok(node, "/usr/bin/python3", "-c", FEED, cluster.property(node, unit, "MainPID"))
+        for verb in ("daemon-reload", "daemon-reexec"):
+            cluster.ok(node, "systemctl", verb)
+        cluster.wait(lambda: cluster.property(node, unit, "Result") == "watchdog", "it ends", timeout=10)
