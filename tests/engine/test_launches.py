@@ -8,8 +8,6 @@ from synod.base.exits import ExitStatus
 from synod.engine.requests import StartUnits
 from synod.sim.world import Call, World
 
-UNKNOWN = "db.service is inactive on {}; the journal there says whether it ran"
-
 
 def start(world: World) -> Call:
     return synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
@@ -17,8 +15,8 @@ def start(world: World) -> Call:
 
 @pytest.mark.parametrize(("node", "behaviour", "answer"), [
     ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; the journal there says why")),
-    ("b", {"is_skipped": True}, (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN.format("b"))),
-    (None, {"is_brief": True}, (ExitStatus.OUTCOME_UNKNOWN, UNKNOWN.format("a, b"))),
+    ("b", {"is_skipped": True}, (ExitStatus.SUCCESS, "db.service was skipped for a condition on b")),
+    (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service ran, and has ended on a, b")),
 ])  # fmt: skip
 def test_an_instance_that_does_not_come_up_is_told_of(
     node: str | None, behaviour: dict[str, int], answer: tuple[int, str]
@@ -29,6 +27,17 @@ def test_an_instance_that_does_not_come_up_is_told_of(
     for _ in range(2):  # the second time no state changes
         call = start(world)
         assert ((call.status, call.answer), call.ended - call.begun < 3 * SEC) == (answer, True)
+
+
+def test_an_end_that_no_agent_saw_is_unknown() -> None:
+    world = cluster(on("db", "a", "b", instances=None))
+    world.run(3 * SEC)
+    behave(world, "db", is_brief=True, start_usec=SEC)
+    call = world.synodctl("c", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC * 99 // 100)
+    world["b"].kill_agent()
+    unknown = "db.service is inactive on b; the journal there says whether it ran"
+    assert (world.wait(call).status, call.answer) == (ExitStatus.OUTCOME_UNKNOWN, unknown)
 
 
 @pytest.mark.parametrize("slow", ["db", "cache", "rival"])

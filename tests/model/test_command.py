@@ -16,6 +16,7 @@ from synod.model.command import (
     Alarm,
     CloseLog,
     Command,
+    Deed,
     Desired,
     DrainNode,
     Ending,
@@ -96,8 +97,10 @@ GOLDEN: list[tuple[Command, str]] = [
         "9a0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2",
     ),
     (
-        Observe(node=A, observations=(Observation(unit=DB, active="active", is_stopped=True),), applied=7),
-        "940da1619193aa64622e73657276696365a6616374697665c307",
+        Observe(node=A, applied=7, observations=(
+            Observation(unit=DB, active="active", is_stopped=True, deed=Deed(revision=5, was_skipped=True)),
+        )),
+        "940da1619194aa64622e73657276696365a6616374697665c39205c307",
     ),
     (Alarm(node=A, unit=DB, text="t"), "940ea161aa64622e73657276696365a174"),
     (
@@ -199,6 +202,10 @@ OLDER: list[tuple[Command, str]] = [
     (
         Observe(node=A, observations=(Observation(unit=DB, active="active"),), applied=7),
         "940da1619192aa64622e73657276696365a661637469766507",
+    ),
+    (
+        Observe(node=A, observations=(Observation(unit=DB, active="active", is_stopped=True),), applied=7),
+        "940da1619193aa64622e73657276696365a6616374697665c307",
     ),
 ]  # fmt: skip
 """What releases before these commands grew have written."""

@@ -5,8 +5,6 @@ import time
 
 import pytest
 
-from synod.base.exits import ExitStatus
-
 from .conftest import ONE_RELEASE, SPARES, STARTED, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
@@ -67,7 +65,7 @@ def test_a_command_that_runs_everywhere_is_not_waited_for_when_it_has_ended(clus
         done = cluster.last("node2", "each.service", STARTED)
         assert done < cluster.last("node1", "other.service", STARTED)
         waited = cluster.run("node3", "synodctl", "start", "--wait", "each.service", timeout=20)
-        assert waited.returncode == ExitStatus.OUTCOME_UNKNOWN
+        assert (waited.returncode, "has ended on node2" in waited.stdout + waited.stderr) == (0, True)
 
 
 def test_the_restart_by_synodctl_starts_what_is_wanted(cluster: Cluster) -> None:

@@ -232,7 +232,7 @@ class Clients:
             case Want() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(one.unit):
                 self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
-            case Want() if self._desk.row(one.unit).is_done:
+            case Want() if self._desk.row(one.unit).is_done and not self._judge.is_rising(one.unit):
                 self.lobby.end(one, ExitStatus.SUCCESS, "")
                 return
             case _ if is_due or self._readiness.is_up(one.unit):

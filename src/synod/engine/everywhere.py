@@ -10,6 +10,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.barriers import Barriers
+from synod.engine.deeds import Deeds
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.gates import Gates
 from synod.engine.memos import Memos
@@ -33,10 +34,11 @@ class Everywhere:
         self._judge = judge
         self._memos = memos
         self._upkeep = Upkeep(desk)
+        self.deeds: Final = Deeds(desk)
         self._wishes: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
-        self._asked: dict[int, UnitName] = {}
-        """Jobs under way."""
+        self._asked: dict[int, str] = {}
+        """Jobs under way, with their types."""
         self.owed: Final = {unit: None for unit, memo in memos.of_subjects.items() if memo.is_owed}
         """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them. And
         those that Upholds= asks for.
@@ -76,6 +78,8 @@ class Everywhere:
             is_meant = is_lacking or (is_stopped and self._by_hand.get(unit) != row.revision)
             self._carry_out(unit, handled, is_stopped=is_meant or is_going, may_start=may_start)
             self._go_along(unit, seen)
+            is_owed = unit in self.owed or unit in self._shut_out
+            self.deeds.look(unit, is_heeded=self.has_seen_to(unit) and not is_owed)
         self._remember(unit)
 
     def _may_be_here(self, unit: UnitName) -> bool:
@@ -117,7 +121,7 @@ class Everywhere:
         row, seen = self._desk.row(unit), self._desk.seen(unit)
         if unit in self.owed and may_start:
             del self.owed[unit]
-            self._asked[self._desk.run("start", unit)] = unit
+            self._asked[self._desk.run("start", unit)] = "start"
             return
         is_paused = unit in self._barriers.paused and not self._judge.is_held(unit)
         self._wishes.setdefault(unit, handled)
@@ -132,11 +136,11 @@ class Everywhere:
             self.forget(unit)
             # Also beside somebody's stop job: only of its own does this node hear whether it fails.
             if not seen.is_gone and not (seen.job == "stop" and self._desk.is_stopping):
-                self._asked[self._desk.stop(unit)] = unit
+                self._asked[self._desk.stop(unit)] = "stop"
         elif may_start and seen.is_gone:
             self._wishes[unit] = row.revision
             self._barriers.paused.pop(unit, None)
-            self._asked[self._desk.run("start", unit)] = unit
+            self._asked[self._desk.run("start", unit)] = "start"
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._wishes[unit] = row.revision
 
@@ -151,7 +155,7 @@ class Everywhere:
             return
         if is_news:
             self._barriers.paused[unit] = cause
-            self._asked[desk.stop(unit)] = unit
+            self._asked[desk.stop(unit)] = "stop"
         elif self._is_started_without(unit, seen, cause):
             overruled[unit], self._held[unit] = list(held), None
             self._barriers.paused.pop(unit, None)
@@ -225,8 +229,10 @@ class Everywhere:
     def job_done(self, job: int, result: str, unit: UnitName) -> None:
         """Note that a job ended, or that PID 1 may never have taken it."""
         asked = self._asked.pop(job, None)
+        if asked == "start":
+            self.deeds.job_done(unit, result)
         has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up
         # A start that has replaced the stop would be somebody's later word, but for the want of a ticket.
         is_in_vain = result == "canceled" and any(self._desk.row(unit).lacks.values())
         if asked is not None and (result == "unknown" or has_failed or is_in_vain):
-            self.resists(asked)
+            self.resists(unit)

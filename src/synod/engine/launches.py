@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl start --wait``: of what runs everywhere it is over when each node has said how it went.
 
-A node tells the log only the state of its instance. That one is inactive again may mean that it has done its
-work, was skipped for a condition, or lacked something there: the outcome is unknown, not a failure.
+An instance that is inactive again without a deed (``deeds``) may have lacked something there, or have ended
+while no agent looked: the outcome is unknown, not a failure.
 """
 
 from synod.base.exits import ExitStatus
@@ -28,8 +28,10 @@ class Launches:
         """End the wait for a start that is not hopeless, or say what it is for."""
         row = self._desk.row(one.unit)
         missing = self._missing(row)
-        if self.is_over(one):
-            self._end(one, row, missing)
+        if missing and all(map(row.is_done_on, missing)):
+            self._lobby.end(one, ExitStatus.SUCCESS, _deeds(row, missing))
+        elif self.is_over(one):
+            self._end(one, row, [name for name in missing if not row.is_done_on(name)])
         elif verdict.prospect is Prospect.WAITING:
             self._lobby.show(one, verdict.text)
         elif missing:
@@ -67,3 +69,10 @@ class Launches:
         else:
             text = f"{one.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
             self._lobby.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
+
+
+def _deeds(row: Row, nodes: list[NodeName]) -> str:
+    ran = ", ".join(name for name in nodes if not row.deeds[name].was_skipped)
+    skipped = ", ".join(name for name in nodes if row.deeds[name].was_skipped)
+    told = (ran and f"ran, and has ended on {ran}", skipped and f"was skipped for a condition on {skipped}")
+    return f"{row.unit} {'; it '.join(filter(None, told))}"

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Places: on which nodes a unit may run, by the log and by what others take up there."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.engine.desk import Desk
 from synod.model.command import NodeState
-from synod.model.rows import Row
+from synod.model.rows import Row, barred
+from synod.model.spec import UnitSpec
 from synod.planner.board import Board
 from synod.planner.constraints import refusal
 from synod.planner.score import Table
@@ -53,6 +55,16 @@ class Places:
         """Return what speaks for and against each node, as if the unit ran nowhere."""
         placed = self._placed(list(self._desk.state.rows.items())) | {unit: ()}
         return Board(self._desk.state, placed).weigh(self._desk.row(unit))
+
+    def may_come(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
+        """Whether a unit that runs everywhere has yet to come up, or to fail, on another node."""
+        left = [name for name in row.reports if name not in holders and not row.has_ended_on(name)]
+        return self.may_run_on(left, spec)
+
+    def may_run_on(self, names: Iterable[NodeName], spec: UnitSpec) -> bool:
+        """Whether one of these nodes is there and may run a unit."""
+        nodes = map(self._desk.state.nodes.__getitem__, names)
+        return any(node.may_be_granted and not barred(spec, node) for node in nodes)
 
     def _placed(self, rows: list[tuple[UnitName, Row]]) -> dict[UnitName, tuple[NodeName, ...]]:
         return {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows}

@@ -5,6 +5,7 @@ A provider counts as up only by the word of the agent whose node runs it, never 
 A word carries the sender's incarnation and a sequence number; older words are dropped.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -107,6 +108,10 @@ class Readiness:
         holders = self.holders(provider)
         if is_sure:
             holders = tuple(name for name in holders if name == self._desk.me or name in self._fresh)
+        return self.suffice(holders, provider, spec)
+
+    def suffice(self, holders: Collection[NodeName], provider: UnitName, spec: UnitSpec | None) -> bool:
+        """Whether instances of a provider on these nodes are what a unit asks for."""
         beside = self.beside(provider, spec)
         if beside and not any(name in holders for name in beside):
             return False

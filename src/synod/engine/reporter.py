@@ -9,6 +9,7 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.deeds import Deeds
 from synod.engine.desk import Desk
 from synod.engine.proposals import Proposals
 from synod.engine.rivals import is_contested
@@ -37,9 +38,10 @@ FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
 class Reporter:
     """Registration, annotations and observations of this node."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
+    def __init__(self, desk: Desk, proposals: Proposals, deeds: Deeds) -> None:
         self._desk = desk
         self._proposals = proposals
+        self._deeds = deeds
         self.devices: tuple[NodeName, ...] | None = None
         """Nodes that this one could fence; None until its devices have been asked."""
         self._is_registering = False
@@ -218,7 +220,7 @@ class Reporter:
         Its start was skipped, or asked for while this node had no agent: no change of state would tell.
         """
         desk, row = self._desk, self._desk.row(unit)
-        is_awaited = row.is_wanted and desk.me not in row.observed
+        is_awaited = row.is_wanted and (desk.me not in row.observed or self._deeds.untold(unit) is not None)
         if is_awaited and desk.seen(unit).is_gone and not desk.is_being_started(unit):
             self._observed[unit] = self._state(unit)
             self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
@@ -241,7 +243,7 @@ class Reporter:
         """Whether the log does not know yet; that a found copy is down it may have known before."""
         me = self._desk.me
         is_unsure = row.unit in self._desk.claims.waived or (me in row.found and active in DOWN_STATES)
-        return row.observed.get(me) != active or is_unsure
+        return row.observed.get(me) != active or is_unsure or self._deeds.untold(row.unit) is not None
 
     def _is_early(self, unit: UnitName, active: str) -> bool:
         """Whether others would take a unit for down whose start has not shown yet.
@@ -254,8 +256,9 @@ class Reporter:
             return False
         if is_contested(desk, unit) and (unit in desk.gates or desk.is_in_doubt(unit)):
             return True
-        is_first = desk.me not in desk.row(unit).observed and not desk.is_exclusive(unit)
-        return is_first and desk.is_being_started(unit) and not desk.seen(unit).job
+        is_first = desk.row(unit).observed.get(desk.me) in (None, "activating")
+        is_ending = desk.is_being_started(unit) and not desk.seen(unit).job
+        return is_first and is_ending and not desk.is_exclusive(unit)
 
     def tick(self) -> None:
         """Commit the observations that are due."""
@@ -265,9 +268,9 @@ class Reporter:
             self._observe_at = Usec(self._desk.now + OBSERVE_USEC)
             return
         self._observe_at = None
-        desk = self._desk
+        desk, untold = self._desk, self._deeds.untold
         news = [
-            Observation(unit=unit, active=active, is_stopped=unit in self._stopped)
+            Observation(unit=unit, active=active, is_stopped=unit in self._stopped, deed=untold(unit))
             for unit, active in self._observed.items()
             if unit in desk.state.rows and self._is_news(desk.state.rows[unit], active)
         ]

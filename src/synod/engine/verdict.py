@@ -4,7 +4,6 @@
 The same words answer a waiting gate, ``synodctl why`` and the status line of a waiter.
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
@@ -21,7 +20,7 @@ from synod.engine.readiness import Readiness
 from synod.engine.rivals import left_of, rival_of
 from synod.engine.waiting import NEVER
 from synod.model.command import Desired
-from synod.model.rows import Row, barred
+from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.turns import turn_holder
 from synod.model.unit import AUTO_RESTART, MOVING_STATES, bound_of, mirror_of
@@ -126,8 +125,11 @@ class Judge:
 
     def _is_over(self, name: UnitName, spec: UnitSpec) -> bool:
         """Whether a provider has done its work for a unit that needs that, and not that it is active."""
-        is_to_last = name in spec.binds_to or name in spec.requisite
-        return not is_to_last and self._desk.row(name).is_done
+        row = self._desk.row(name)
+        if not row.is_done or name in spec.binds_to or name in spec.requisite:
+            return False
+        done = [node for node in row.deeds if row.is_done_on(node)]
+        return row.failure is not None or self._readiness.suffice(done, name, spec)
 
     def pending(self, unit: UnitName, likely: UnitName = NO_UNIT) -> UnitName | None:
         """Name a unit that this one comes after and that is on its way up; ``likely`` if that is one."""
@@ -201,20 +203,10 @@ class Judge:
         if row.spec is None:
             return False
         if row.spec.instances is None:
-            return self._may_come(row, row.spec, holders)
+            return self.places.may_come(row, row.spec, holders)
         if len(row.grants) > len(holders):
             return True
         return len(row.counted) < row.spec.instances and not all(self.places.refusals(row.unit).values())
-
-    def _may_come(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
-        """Whether a unit that runs everywhere has yet to come up, or to fail, on another node."""
-        left = [name for name in row.reports if name not in holders and not row.has_ended_on(name)]
-        return self._may_run_on(left, spec)
-
-    def _may_run_on(self, names: Iterable[NodeName], spec: UnitSpec) -> bool:
-        """Whether one of these nodes is there and may run a unit."""
-        nodes = map(self._desk.state.nodes.__getitem__, names)
-        return any(node.may_be_granted and not barred(spec, node) for node in nodes)
 
     def _is_doomed(self, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
         """Whether something that the unit requires will not come up: nobody waits for it then."""
@@ -254,7 +246,7 @@ class Judge:
         if row.spec is None:
             return True
         if not row.spec.is_exclusive:
-            return self._may_come(row, row.spec)
+            return self.places.may_come(row, row.spec)
         return bool(row.grants) or not all(self.places.refusals(unit).values())
 
     # What becomes of it?
@@ -316,7 +308,7 @@ class Judge:
         for name in spec.needed if spec is not None else ():
             if spec is not None and self._is_over(name, spec):
                 continue
-            below = self.verdict(name, path)
+            below = self._lasting(name, path)
             if below.prospect is Prospect.HOPELESS:
                 return Verdict(Prospect.HOPELESS, f"{unit} requires {name}: {below.text}", below.is_circle)
             is_served = below.prospect is Prospect.UP and self._readiness.serves(name, spec)
@@ -338,13 +330,19 @@ class Judge:
             return Verdict(Prospect.WAITING, f"{unit} comes after {pending}: {below.text}")
         return None
 
+    def _lasting(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict:
+        """Say what becomes of a provider for a unit to which what it has done so far is of no use."""
+        below = self.verdict(unit, path)
+        is_spent = below.prospect is Prospect.WAITING and self._desk.row(unit).is_done
+        return Verdict(Prospect.HOPELESS, below.text) if is_spent and not self.is_rising(unit) else below
+
     def _any_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict | None:
         """Say what a unit waits for that needs one of several; nothing when one is up."""
         spec = self._desk.spec(unit)
         names = spec.requires_any if spec is not None else ()
         if not names or any(self._readiness.serves(name, spec) for name in names):
             return None
-        below = [self.verdict(name, path) for name in names]
+        below = [self._lasting(name, path) for name in names]
         hopeful = next((one for one in below if one.prospect is not Prospect.HOPELESS), None)
         if hopeful is None:
             reasons = "; ".join(one.text for one in below)
@@ -388,12 +386,13 @@ class Judge:
         """Say what becomes of a unit that needs no grant, and is up nowhere."""
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
-        if not self._may_run_on(row.reports, spec):
+        if not self.places.may_run_on(row.reports, spec):
             return Verdict(Prospect.WAITING, f"{unit} may run on none of the nodes that are here")
-        if self._may_come(row, spec):
+        if self.places.may_come(row, spec):
             return Verdict(Prospect.WAITING, f"{unit} is starting")
         if not failed:
-            return Verdict(Prospect.WAITING, f"{unit} is down; start it with: systemctl start {unit}")
+            state = "is done" if row.is_done else "is down"
+            return Verdict(Prospect.WAITING, f"{unit} {state}; start it with: systemctl start {unit}")
         since = known[1] if known is not None and known[0] == row.revision else self._desk.now
         self._failed[unit] = (row.revision, since)
         prospect = Prospect.HOPELESS if since + FAILURE_USEC <= self._desk.now else Prospect.WAITING

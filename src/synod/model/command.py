@@ -223,6 +223,16 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Deed:
+    """A start of an instance of what runs everywhere that went well, and after which it is not active."""
+
+    revision: int
+    """Of the word for which it was made."""
+    was_skipped: bool
+    """Whether a condition of the unit's own did not hold; else it has done its work."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Observation:
     """ActiveState of one unit, or the SubState auto-restart."""
 
@@ -230,6 +240,7 @@ class Observation:
     active: str
     is_stopped: bool = False
     """Whether a stop job has taken down an instance of what runs everywhere, which is no word in the log."""
+    deed: Deed | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.command import Ending, GrantOrder, Observation, Observe, Plan
-from synod.model.rows import Row
+from synod.model.rows import NodeRow, Row, barred
 from synod.model.specs import SpecBook
 from synod.model.unit import DOWN_STATES, UP_STATES
 from synod.model.wishes import Wishes
@@ -64,12 +64,15 @@ def void(
     return units
 
 
-def observe(rows: Mapping[UnitName, Row], wishes: Wishes, command: Observe) -> tuple[UnitName, ...]:
+def observe(
+    rows: Mapping[UnitName, Row], nodes: Mapping[NodeName, NodeRow], wishes: Wishes, command: Observe
+) -> tuple[UnitName, ...]:
     """Note what runs on a node, on which no grant hangs; return the units concerned."""
     for observation in command.observations:
         row = rows.get(observation.unit)
         if row is not None:
             _note(row, wishes, command.node, observation)
+            _count_deeds(row, nodes)
             # Who did not know yet that its copy counts may have started it again since, and reports anew.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
             if observation.active in DOWN_STATES and not is_early:
@@ -83,6 +86,10 @@ def observe(rows: Mapping[UnitName, Row], wishes: Wishes, command: Observe) -> t
 def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) -> None:
     """Of what runs everywhere, the end of the last instance and the start of the first count as words."""
     was_up, was_gone = row.is_seen_up, row.is_seen_gone
+    if observation.deed is not None:
+        row.deeds[node] = observation.deed
+    elif node not in row.observed or observation.active in (*UP_STATES, "failed"):
+        row.deeds.pop(node, None)  # not for "inactive": a new agent knows no more than that
     row.observed[node] = observation.active
     if row.spec is None or row.spec.is_exclusive:
         return
@@ -92,3 +99,16 @@ def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) ->
         wishes.stopped_along(row)
     if row.is_seen_gone and not was_gone:
         wishes.took_along(row, was_up=was_up)  # nobody but an administrator starts it again
+
+
+def _count_deeds(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
+    """One instance that has done its work is enough, as one that is up would be; skipped must be all.
+
+    A condition may be there to choose the nodes on which a service runs.
+    """
+    spec, done = row.spec, [node for node in row.deeds if row.is_done_on(node)]
+    row.done_for = None
+    if spec is not None and not spec.is_exclusive and row.is_wanted and done:
+        due = (name for name in row.reports if nodes[name].may_be_granted and not barred(spec, nodes[name]))
+        if any(not row.deeds[node].was_skipped for node in done) or all(map(row.is_done_on, due)):
+            row.done_for = row.revision

@@ -21,6 +21,7 @@ from synod.model.attributes import Condition, Operator, Preference
 from synod.model.command import (
     Alarm,
     Command,
+    Deed,
     Desired,
     Ending,
     Fenced,
@@ -50,8 +51,8 @@ _FACTS: Final = (
 _FIELDS: Final[dict[type, tuple[str, ...]]] = {
     record: tuple(field.name for field in fields(record))
     for record in (
-        Alarm, Company, Condition, Failure, Grant, NodeRow, Preference, Row, Setback, Share, Spread,
-        Ticket, UnitSpec, Use,
+        Alarm, Company, Condition, Deed, Failure, Grant, NodeRow, Preference, Row, Setback, Share,
+        Spread, Ticket, UnitSpec, Use,
     )
 }
 _VALUES: Final[dict[type, Callable[[object], tuple[object, ...]]]] = {
@@ -191,4 +192,5 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]]) -> Row:
     named["failure"] = _make(Failure, failure, ending=Ending(failure[1])) if failure is not None else None
     named["grants"] = {instance: _make(Grant, grant) for instance, grant in named["grants"].items()}
     named["setbacks"] = {node: _make(Setback, setback) for node, setback in named["setbacks"].items()}
+    named["deeds"] = {node: _make(Deed, deed) for node, deed in named.get("deeds", {}).items()}
     return Row(**named)

@@ -55,6 +55,7 @@ def ask_again(
 
     On one node, too, each start runs them. For a unit that the cluster moves only those run again that have
     to be where it is: the others would take the room for which it leaves, and give it back, without end.
+    What runs everywhere has been there already.
     """
     found = list[UnitName]()
     spec = row.spec if row.is_wanted and not row.grants else None
@@ -63,8 +64,10 @@ def ask_again(
         needed = tuple(name for name in needed if name in spec.colocate_with)
     for name in needed:
         other = rows.get(name)
-        if other is not None and other.is_done:
+        if other is not None and other.is_done and not (is_moved and other.deeds):
             other.failure, other.revision = None, index
+            if other.deeds:
+                other.forget_ends()
             found += (name, *ask_again(rows, other, index))
     return found
 

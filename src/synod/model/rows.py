@@ -12,7 +12,7 @@ from synod.model.attributes import (
     is_attribute_name,
     is_attribute_value,
 )
-from synod.model.command import Desired, Ending, GrantOrder, NodeState, RoleWish
+from synod.model.command import Deed, Desired, Ending, GrantOrder, NodeState, RoleWish
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit import AUTO_RESTART, DOWN_STATES, UP_STATES
 
@@ -96,13 +96,17 @@ class Row:
     """Whether the whole cluster is left to administrators."""
     awaited: NodeName | None = None
     """The node that was shut down under it, and for which it stays down (OnNodeShutdown=wait)."""
+    deeds: dict[NodeName, Deed] = field(default_factory=dict)
+    """Of what runs everywhere: where it has done its work, or was skipped, since it was asked for."""
+    done_for: int | None = None
+    """The revision for which those are enough."""
 
     def copy(self) -> "Row":
         """Return a row that shares nothing with this one that can be changed."""
         return replace(
             self, reports=dict(self.reports), grants=dict(self.grants), setbacks=dict(self.setbacks),
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
-            held=dict(self.held), lacks=dict(self.lacks),
+            held=dict(self.held), lacks=dict(self.lacks), deeds=dict(self.deeds),
         )  # fmt: skip
 
     @property
@@ -118,7 +122,11 @@ class Row:
     @property
     def is_done(self) -> bool:
         """Whether it has done since it was asked for what there was to do, and is not active for that."""
-        return self.failure is not None and self.failure.is_done
+        return self.failure.is_done if self.failure is not None else self.done_for == self.revision
+
+    def is_done_on(self, node: NodeName) -> bool:
+        """Whether a node's instance of what runs everywhere is done for the last word."""
+        return node in self.deeds and self.deeds[node].revision == self.revision and self.has_ended_on(node)
 
     @property
     def is_due(self) -> bool:
@@ -219,6 +227,12 @@ class Row:
     def forget_ends(self) -> None:
         """Forget where it is down, so that its nodes say so again."""
         self.observed = {node: active for node, active in self.observed.items() if active not in DOWN_STATES}
+        self.deeds = {}
+
+    def forget_node(self, node: NodeName) -> None:
+        """Forget what a node has said that is no member any more."""
+        self.observed.pop(node, None)
+        self.deeds.pop(node, None)
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds."""

@@ -126,7 +126,7 @@ class ClusterState:
             case Release():
                 return self._release(command, index)
             case Observe():
-                return Change(units=observe(self.rows, self._wishes(index), command))
+                return Change(units=observe(self.rows, self.nodes, self._wishes(index), command))
             case ReportSpecs():
                 return self._report(command, index)
             case AdoptSpec():
@@ -233,7 +233,7 @@ class ClusterState:
             units += give_up_waiting(self.rows.values(), row.name)
             for unit_row in self.rows.values():
                 unit_row.found.pop(command.node, None)  # an ordinary unit again
-                unit_row.observed.pop(command.node, None)
+                unit_row.forget_node(command.node)
         touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
 
@@ -265,7 +265,7 @@ class ClusterState:
             if adoption.withdraw(unit_row, command.node, self.specs):
                 self._readopt(unit_row, index)
                 units.append(unit)
-            unit_row.observed.pop(command.node, None)
+            unit_row.forget_node(command.node)
             unit_row.homes = {n: home for n, home in unit_row.homes.items() if home != command.node}
         return Change(units=tuple(dict.fromkeys(units)), nodes=(command.node,))
 

@@ -141,8 +141,10 @@ def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Place
 def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: NodeName) -> bool:
     """Whether a unit that is over when it is done was that there, or will be before the next start."""
     row, mine = state.rows.get(other), state.rows.get(unit)
-    if row is None or row.failure is None or not row.is_done:
+    if row is None or not row.is_done:
         return False
+    if row.failure is None:
+        return row.is_done_on(node)
     return row.failure.node == node or (mine is not None and bool(mine.grants))
 
 
@@ -166,11 +168,11 @@ def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> b
     Of a single instance that is known by where it was last: a change of annotations moves nothing. What goes
     with one of several may need just that one, and moves however it came to be without.
     """
-    if row.spec is None or node in row.found or is_at(state, row.unit, node, placed) or row.is_done:
+    if row.spec is None or node in row.found or is_at(state, row.unit, node, placed):
         return False
     if row.spec.is_exclusive:
-        return row.spec.instances != 1 or node in row.homes.values()
-    return row.has_ended_on(node)
+        return not row.is_done and (row.spec.instances != 1 or node in row.homes.values())
+    return row.has_ended_on(node) and not (row.is_done and row.is_done_on(node))
 
 
 def is_heard(other: Row, row: Row) -> bool:

@@ -1,0 +1,152 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Providers with Instances=all that are never active: commands, and what a condition skips."""
+
+import pytest
+from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
+
+from synod.base.ids import NodeName
+from synod.config.terms import parse_share
+from synod.engine.mirrors import LINGER_USEC
+from synod.engine.requests import MoveTo, StartUnits
+from synod.model.image import decode_state, encode_state
+from synod.sim.world import Call, World
+
+EITHER = pytest.mark.parametrize("instances", [1, None])
+
+
+def prepared(*nodes: str, **keys: object) -> World:
+    """Return a cluster in which web needs what a command on a and b makes."""
+    keys = {"requires": "tables", "after": "tables"} | keys
+    world = cluster(on("tables", "a", "b", instances=None), on("web", *(nodes or "c"), **keys))
+    world.run(3 * SEC)
+    behave(world, "tables", is_brief=True, start_usec=300 * MSEC)
+    return world
+
+
+def runs(world: World) -> list[int]:
+    return [world[node].services.runs(u("tables")) for node in "ab"]
+
+
+def start(world: World, node: str = "c") -> Call:
+    call = systemctl(world, node, "start", "web")
+    assert call.ended - call.begun < 10 * SEC, "it has waited in vain"
+    return call
+
+
+@EITHER
+@pytest.mark.parametrize("node", "ac")
+def test_each_start_waits_for_a_run_of_its_own(instances: int | None, node: str) -> None:
+    world = prepared(node, instances=instances)
+    behave(world, "tables", "b", start_usec=2 * SEC)
+    for count in (1, 2):
+        assert (start(world, node).status, where(world, "web"), runs(world)) == (0, node, [count, count])
+        assert world["b"].services.show(u("tables")).is_gone
+        world.run(12 * SEC)
+        assert (where(world, "web"), runs(world)) == (node, [count, count])
+        systemctl(world, node, "stop", "web")
+        world.run(0 if instances else LINGER_USEC + SEC)  # behind its mirror an instance asks for nothing
+
+
+@EITHER
+def test_skipped_on_all_nodes_it_keeps_nobody_from_starting(instances: int | None) -> None:
+    world = prepared(instances=instances)
+    behave(world, "tables", is_skipped=True)
+    assert (start(world).status, where(world, "web"), runs(world)) == (0, "c", [0, 0])
+
+
+@pytest.mark.parametrize(("failures", "status"), [(0, 0), (1, 1)])
+def test_skipped_on_one_node_it_is_needed_on_the_other(failures: int, status: int) -> None:
+    world = prepared(after="")
+    behave(world, "tables", "a", is_skipped=True)
+    behave(world, "tables", "b", is_brief=False, start_usec=2 * SEC, failures=failures)
+    assert (start(world).status, where(world, "tables")) == (status, "" if status else "b")
+
+
+@pytest.mark.parametrize(("selector", "count", "failing", "status"), [
+    ("", "", "a", 0), ("", "", "ab", 1), ("", "2", "", 0), ("", "2", "a", 1), ("a", "", "b", 0),
+    ("a", "", "a", 1),
+])  # fmt: skip
+def test_as_many_have_to_succeed_as_would_have_to_be_up(
+    selector: str, count: str, failing: str, status: int
+) -> None:
+    world = prepared(shares=(parse_share(selector, u("tables"), count),) if selector or count else ())
+    for node in failing:
+        behave(world, "tables", node, failures=1)
+    assert (start(world).status, where(world, "web")) == (status, "" if status else "c")
+
+
+@pytest.mark.parametrize("key", ["binds_to", "requires_any"])
+def test_what_needs_it_to_last_is_refused(key: str) -> None:
+    world = prepared(**{"requires": "", key: "tables"})
+    assert (start(world).status, where(world, "web")) == (1, "")
+
+
+def test_a_service_that_ends_by_itself_has_not_done_its_work() -> None:
+    world = prepared()
+    behave(world, "tables", is_brief=False)
+    start(world)
+    world.run(SEC)
+    for node in "ab":
+        services = world[node].services
+        services._end_processes(u("tables"))  # the model has no verb for it
+        services._move(u("tables"), "inactive", "dead")
+    world.run(SEC)
+    assert (row(world, "tables").has_ended, row(world, "tables").is_done) == (True, False)
+
+
+def test_it_is_done_again_between_the_halves_of_a_restart() -> None:
+    world = prepared()
+    start(world)
+    order = Order(world)
+    assert systemctl(world, "c", "restart", "web").status == 0
+    moves = ("web inactive", "tables activating", "tables inactive", "web activating")
+    assert (sorted(moves, key=order.index), runs(world)) == (list(moves), [2, 2])
+
+
+def test_it_is_done_again_for_a_recovery_on_the_nodes_that_are_left() -> None:
+    world = prepared("a", "b")
+    start(world)
+    home = where(world, "web")
+    other = "a" if home == "b" else "b"
+    world[home].power_cut()
+    becomes(world, lambda: where(world, "web") == other, "web is recovered")
+    assert world[other].services.runs(u("tables")) == 2
+    assert world[other].services.show(u("tables")).is_gone
+
+
+@pytest.mark.parametrize("keys", [{}, {"colocate_with": "tables"}], ids=list)
+def test_a_move_needs_no_other_run_not_even_under_new_agents(keys: dict[str, str]) -> None:
+    world = prepared("a", "b", "c", **keys)
+    assert start(world).status == 0
+    for node in "abc":
+        world[node].kill_agent()
+        world.run(2 * SEC)
+    other = "a" if where(world, "web") == "b" else "b"
+    assert synodctl(world, "c", MoveTo(unit=u("web"), node=NodeName(other))).status == 0
+    becomes(world, lambda: where(world, "web") == other, "web has moved")
+    assert runs(world) == [1, 1]
+
+
+def test_what_goes_with_it_runs_where_it_went_well() -> None:
+    world = prepared("a", "b", "c", colocate_with="tables")
+    behave(world, "tables", "a", failures=99)
+    assert start(world).status == 0
+    world.run(5 * SEC)
+    assert (where(world, "web"), runs(world)) == ("b", [1, 1])
+
+
+def test_a_node_that_boots_has_done_nothing_yet() -> None:
+    world = prepared()
+    assert synodctl(world, "c", StartUnits(unit=u("tables"), is_waiting=True)).status == 0
+    behave(world, "tables", "a", failures=1)
+    world["a"].reset()
+    world.run(10 * SEC)
+    assert [node for node in "ab" if row(world, "tables").is_done_on(NodeName(node))] == ["b"]
+
+
+def test_a_snapshot_keeps_the_deeds() -> None:
+    world = prepared()
+    start(world)
+    assert world["a"].agent is not None
+    known = decode_state(encode_state(world["a"].agent.node.state)).rows[u("tables")]
+    assert (known.is_done, known) == (True, row(world, "tables"))

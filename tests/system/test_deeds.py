@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What requires a command with Instances=all: PID 1 forgets such a unit as soon as it has ended."""
+
+import pytest
+
+from .conftest import STARTED, STARTING, Cluster
+
+pytestmark = pytest.mark.system
+
+COMMAND = "[X-Synod]\nNodes=node2 node3\nInstances=all\n[Service]\nType=oneshot\n"
+USER = """[X-Synod]
+Nodes=node1
+Requires=each.service
+After=each.service
+[Service]
+ExecStart=/bin/sleep infinity
+"""
+
+
+@pytest.mark.parametrize("program", ["/bin/true", "/bin/sh -c 'test %H = node2 || sleep 1'"], ids=len)
+def test_each_start_waits_for_it_on_all_nodes(cluster: Cluster, program: str) -> None:
+    with cluster.units({"each.service": f"{COMMAND}ExecStart={program}\n", "other.service": USER}):
+        began = 0.0
+        for verb in ("start", "restart"):
+            cluster.ok("node1", "systemctl", verb, "other.service", timeout=20)
+            before, began = began, cluster.last("node1", "other.service", STARTED)
+            for node in ("node2", "node3"):
+                assert before < cluster.last(node, "each.service", STARTING)
+                assert cluster.last(node, "each.service", STARTED) < began
+
+
+@pytest.mark.parametrize(("host", "status"), [("nowhere", 0), ("node2", 1), ("node*", 1)])
+def test_one_that_fails_has_to_be_skipped_everywhere(cluster: Cluster, host: str, status: int) -> None:
+    command = f"{COMMAND}ExecStart=/bin/false\n[Unit]\nConditionHost={host}\n"
+    with cluster.units({"each.service": command, "other.service": USER}):
+        assert cluster.systemctl("node1", "start", "other.service", timeout=20) == status
+        assert cluster.active("other.service") == ([] if status else ["node1"])
