@@ -7,7 +7,7 @@ from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, synodc
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.mirrors import LINGER_USEC
-from synod.engine.requests import MoveTo, StartUnits
+from synod.engine.requests import MoveTo, StartUnits, StopUnits
 from synod.model.image import decode_state, encode_state
 from synod.sim.world import Call, World
 
@@ -133,6 +133,28 @@ def test_what_goes_with_it_runs_where_it_went_well() -> None:
     assert start(world).status == 0
     world.run(5 * SEC)
     assert (where(world, "web"), runs(world)) == ("b", [1, 1])
+
+
+@EITHER
+def test_only_the_stop_of_all_instances_stops_what_requires_them(instances: int | None) -> None:
+    world = prepared(instances=instances)
+    start(world)
+    for node in "ab":
+        assert systemctl(world, node, "stop", "tables").status == 0
+        world.run(SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 1)
+    assert synodctl(world, "a", StopUnits(unit=u("tables"), is_waiting=True)).status == 0
+    world.run(5 * SEC)
+    assert where(world, "web") == ""
+
+
+@pytest.mark.parametrize("behaviour", ["is_brief", "is_skipped"])
+def test_one_with_a_rival_counts_although_its_gate_closes_behind_it(behaviour: str) -> None:
+    tables, web = on("tables", "a", instances=None, conflicts="rival"), on("web", "c", requires="tables")
+    world = cluster(tables, web, on("rival", "b"))
+    behave(world, "tables", **{behaviour: True})
+    assert systemctl(world, "b", "start", "rival").status == 0
+    assert (start(world).status, where(world, "web"), where(world, "rival")) == (0, "c", "")
 
 
 def test_a_node_that_boots_has_done_nothing_yet() -> None:

@@ -78,8 +78,8 @@ class Everywhere:
             is_meant = is_lacking or (is_stopped and self._by_hand.get(unit) != row.revision)
             self._carry_out(unit, handled, is_stopped=is_meant or is_going, may_start=may_start)
             self._go_along(unit, seen)
-            is_owed = unit in self.owed or unit in self._shut_out
-            self.deeds.look(unit, is_heeded=self.has_seen_to(unit) and not is_owed)
+            is_owed = unit in self.owed or unit in self._shut_out  # then it was skipped at its gate
+            self.deeds.look(unit, is_heeded=self.has_seen_to(unit) and not (is_owed and seen.was_skipped))
         self._remember(unit)
 
     def _may_be_here(self, unit: UnitName) -> bool:

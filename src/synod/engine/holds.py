@@ -115,7 +115,7 @@ class Holds:
             # Not annotated any more, or no cluster: nothing can depend on it elsewhere.
             self._barriers.raise_(unit, client)
             return
-        if not request.job and self._desk.seen(unit).is_gone:
+        if (not request.job and self._desk.seen(unit).is_gone) or self._undoes_nothing(request):
             # It ended by itself, and only its hold is cleared away: who could go on without it does so.
             self._desk.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
@@ -130,6 +130,12 @@ class Holds:
             if request.is_restart:
                 self._along.note(request)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
+
+    def _undoes_nothing(self, request: ReleaseHold) -> bool:
+        """Whether it is the stop of an instance that stays done: who went down with it would come back."""
+        desk, row = self._desk, self._desk.row(request.unit)
+        is_done = row.is_done and row.is_done_on(desk.me) and desk.seen(request.unit).is_still
+        return request.job == "stop" and is_done
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note a stop that was replaced; start what OnFailure= names after a timeout, as PID 1 does.
