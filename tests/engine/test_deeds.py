@@ -1,14 +1,32 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Providers with Instances=all that are never active: commands, and what a condition skips."""
 
+from dataclasses import replace
+
 import pytest
-from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
+from scenario import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share
+from synod.engine.deeds import Deeds
 from synod.engine.mirrors import LINGER_USEC
 from synod.engine.requests import MoveTo, StartUnits, StopUnits
 from synod.model.image import decode_state, encode_state
+from synod.model.unit import LocalUnit
 from synod.sim.world import Call, World
 
 EITHER = pytest.mark.parametrize("instances", [1, None])
@@ -106,9 +124,12 @@ def test_it_is_done_again_between_the_halves_of_a_restart() -> None:
 def test_it_is_done_again_for_a_recovery_on_the_nodes_that_are_left() -> None:
     world = prepared("a", "b")
     start(world)
-    home = where(world, "web")
+    home, revision = where(world, "web"), row(world, "tables").revision
     other = "a" if home == "b" else "b"
     world[home].power_cut()
+    state = node_of(world, other).state
+    world.run_until(lambda: state.rows[u("tables")].revision > revision, "it is asked for")
+    assert not state.rows[u("tables")].has_ended_on(NodeName(other))
     becomes(world, lambda: where(world, "web") == other, "web is recovered")
     assert world[other].services.runs(u("tables")) == 2
     assert world[other].services.show(u("tables")).is_gone
@@ -169,6 +190,26 @@ def test_a_node_that_boots_has_done_nothing_yet() -> None:
 def test_a_snapshot_keeps_the_deeds() -> None:
     world = prepared()
     start(world)
-    assert world["a"].agent is not None
-    known = decode_state(encode_state(world["a"].agent.node.state)).rows[u("tables")]
+    known = decode_state(encode_state(node_of(world, "a").state)).rows[u("tables")]
     assert (known.is_done, known) == (True, row(world, "tables"))
+
+
+@pytest.mark.parametrize(("result", "end", "is_heeded", "is_deed"), [
+    ("done", {"has_worked": True}, True, True),
+    ("done", {"was_skipped": True}, True, True),
+    ("", {"has_worked": True}, True, True),  # somebody else's job
+    ("", {"was_skipped": True}, True, False),  # which may never have got to the conditions
+    ("error", {"has_worked": True}, True, False),  # masked: that is of the run before
+    ("done", {"has_worked": True, "active": "failed"}, True, False),  # a service that crashed at once
+    ("done", {"has_worked": True}, False, False),
+])  # fmt: skip
+def test_what_counts(result: str, end: dict[str, object], *, is_heeded: bool, is_deed: bool) -> None:
+    desk, idle = node_of(prepared(), "a").desk, LocalUnit(unit=u("tables"))
+    deeds = Deeds(desk)
+    desk.local[idle.unit] = replace(idle, job="start")
+    deeds.look(idle.unit, is_heeded=True)
+    desk.local[idle.unit] = replace(idle, **end)  # type: ignore[arg-type]
+    if result:
+        deeds.job_done(idle.unit, result)
+    deeds.look(idle.unit, is_heeded=is_heeded)
+    assert (deeds.untold(idle.unit) is not None) == is_deed

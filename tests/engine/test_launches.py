@@ -68,3 +68,13 @@ def test_what_only_wants_it_starts_when_all_have_ended(behaviour: str, instances
     behave(world, "db", "b", start_usec=4 * SEC)
     call, least = systemctl(world, "c", "start", "web"), 4 * SEC if behaviour == "is_brief" else 0
     assert (call.status, where(world, "web"), least < call.ended - call.begun < 7 * SEC) == (0, "c", True)
+
+
+def test_an_instance_that_waits_for_its_rival_has_not_ended() -> None:
+    """With the news of the rival its node says again that the instance is down."""
+    world = cluster(on("db", "a", instances=None), on("rival", "a", conflicts="db"))
+    assert start(world).status == 0
+    assert systemctl(world, "a", "start", "rival").status == 0
+    world.run(SEC)
+    behave(world, "rival", stop_usec=4 * SEC)
+    assert (start(world).status, where(world, "db")) == (0, "a")

@@ -14,6 +14,7 @@ from synod.model.command import (
     AdoptSpec,
     Alarm,
     Command,
+    Deed,
     Desired,
     DrainNode,
     Ending,
@@ -764,3 +765,21 @@ def test_what_is_not_down_is_found_when_the_number_is_limited(
     for node in (A, B):
         log.report(node, UnitSpec(unit=APP))
     assert list(log.state.rows[APP].found) == expected
+
+
+def test_a_deed_counts_for_its_word_and_its_boot_only(log: Log) -> None:
+    for node in (A, B):
+        log.report(node, UnitSpec(unit=DB, instances=None))
+    row = log.state.rows[DB]
+
+    def is_done_after(revision: int | None) -> bool:
+        deed = Deed(revision=revision, was_skipped=False) if revision is not None else None
+        log.add(Observe(node=B, observations=(Observation(unit=DB, active="inactive", deed=deed),)))
+        return row.is_done
+
+    log.start(DB)
+    earlier = row.revision
+    log.start(DB)
+    assert [is_done_after(revision) for revision in (earlier, row.revision, None)] == [False, True, True]
+    log.add(SetNode(node=B, state=NodeState.ONLINE, boot="anew"))
+    assert not is_done_after(None)

@@ -256,9 +256,8 @@ class Reporter:
             return False
         if is_contested(desk, unit) and (unit in desk.gates or desk.is_in_doubt(unit)):
             return True
-        is_first = desk.row(unit).observed.get(desk.me) in (None, "activating")
-        is_ending = desk.is_being_started(unit) and not desk.seen(unit).job
-        return is_first and is_ending and not desk.is_exclusive(unit)
+        is_first = desk.me not in desk.row(unit).observed and not desk.is_exclusive(unit)
+        return is_first and desk.is_being_started(unit) and not desk.seen(unit).job
 
     def tick(self) -> None:
         """Commit the observations that are due."""

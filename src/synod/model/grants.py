@@ -88,7 +88,7 @@ def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) ->
     was_up, was_gone = row.is_seen_up, row.is_seen_gone
     if observation.deed is not None:
         row.deeds[node] = observation.deed
-    elif node not in row.observed or observation.active in (*UP_STATES, "failed"):
+    elif node not in row.observed or observation.active in UP_STATES or observation.active == "failed":
         row.deeds.pop(node, None)  # not for "inactive": a new agent knows no more than that
     row.observed[node] = observation.active
     if row.spec is None or row.spec.is_exclusive:
