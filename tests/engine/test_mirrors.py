@@ -234,3 +234,28 @@ def test_a_new_agent_stops_what_is_bound_to_a_provider_that_has_ended_on_its_nod
     systemctl(world, "b", "start", "db")
     world.run(3 * SEC)
     assert where(world, "web") == "", "its failure was taken for a start that is still to come"
+
+
+@pytest.mark.parametrize("is_back", [False, True])
+@pytest.mark.parametrize("instances", [1, None])
+def test_what_is_bound_can_be_started_beside_an_instance_that_only_stops_along(
+    instances: int | None, *, is_back: bool
+) -> None:
+    """Its gate is open all the time, for it needs nothing."""
+    world = cluster(
+        on("db", "b", failure_limit=0), on("web", "c", binds_to="db", after="db", instances=instances),
+        on("each", "c", requires="db", after="db", instances=None),
+        on("part", "c", stop_propagated_from="db", instances=None),
+    )  # fmt: skip
+    for name in ("web", "each", "part"):
+        systemctl(world, "c", "start", name)
+    for count in (1, 2):
+        world.run(SEC)
+        assert [where(world, name) for name in ("web", "each", "part")] == ["c", "c", "c"]
+        assert world["c"].services.runs(u("part")) == count
+        world["b"].services.crash(u("db"))
+        world.run(3 * SEC)
+        assert [where(world, name) for name in ("web", "each", "part")] == ["", "c", ""]
+        if is_back:
+            systemctl(world, "c", "start", "part")
+        assert systemctl(world, "c", "start", "web").answer == "done"

@@ -42,7 +42,7 @@ class Mirrors:
         self._busy: dict[UnitName, None] = {}
         self._idle_since: dict[UnitName, Usec] = {}
         self._fallen: dict[UnitName, dict[UnitName, None]] = {}
-        """The users of each provider that were seen to be down since it is."""
+        """Providers whose bound targets have gone down with them; and the users seen to be down since."""
         self.awaited: dict[UnitName, int] = {}
         """Providers that an await waits for, with how many."""
 
@@ -64,8 +64,9 @@ class Mirrors:
         is_used = bool(mirrored or provider in self.awaited)
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
         mirror, bound = self._desk.seen(mirror_of(provider)), self._desk.seen(bound_of(provider))
-        if is_up:
+        if is_up or is_behind:
             self._fallen.pop(provider, None)
+        if is_up:
             self._stop_short(provider, users)
         elif bound.is_gone:
             self._insist(provider, users)
@@ -150,6 +151,8 @@ class Mirrors:
         cancel that start, which is safe at its gate and asks for the provider there.
         """
         bound = [name for name in users if self._binds(name, provider)]
+        if provider in self._fallen:  # its end is dealt with: what can do without it may be back
+            bound = [name for name in bound if provider in self._desk.specs[name].binds_to]
         is_kept = not is_behind and any(map(self._is_alive, self._staying(provider, users)))
         if is_kept and all(map(self._is_shut_out, bound)):
             self._memos.leave(bound_of(provider), BLANK)
@@ -169,13 +172,13 @@ class Mirrors:
 
     def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop again what ran on after it was to go down with the provider; not what was started anew."""
-        desk = self._desk
+        desk, fallen = self._desk, self._fallen.setdefault(provider, {})
         for name in users:
             if self._barriers.paused.get(name) != provider or not self._binds(name, provider):
                 continue
             if desk.seen(name).is_down and provider not in desk.specs[name].binds_to:
-                self._fallen.setdefault(provider, {})[name] = None
-            is_left = desk.seen(name).is_up and name not in self._fallen.get(provider, ())
+                fallen[name] = None
+            is_left = desk.seen(name).is_up and name not in fallen
             if is_left and name not in desk.defiant and not desk.is_being_stopped(name):
                 desk.stop(name)
 
