@@ -109,9 +109,10 @@ def test_what_is_bound_beside_an_instance_that_has_run_on(cluster: Cluster) -> N
         "each.service": f"{here}Instances=all\nRequires=base.service\nAfter=base.service\n{SERVICE}",
         "user.service": f"{here}BindsTo=base.service\nAfter=base.service\n{SERVICE}",
         "top.service": f"{here}BindsTo=each.service\nAfter=each.service\n{SERVICE}",
+        "part.service": f"{here}Instances=all\nStopPropagatedFrom=base.service\n{SERVICE}",
     }
     with cluster.units(files):
-        cluster.ok("node2", "systemctl", "start", "user.service", "top.service")
+        cluster.ok("node2", "systemctl", "start", "user.service", "top.service", "part.service")
         first = cluster.invocation("node2", "top.service")
         cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "base.service")
         cluster.wait(lambda: cluster.property("node2", "user.service", "SubState") == "dead", "user stops")
@@ -120,4 +121,5 @@ def test_what_is_bound_beside_an_instance_that_has_run_on(cluster: Cluster) -> N
         time.sleep(2)  # nothing shows that the agent has looked at all units
         assert cluster.invocation("node2", "top.service") == first
         cluster.ok("node2", "systemctl", "start", "user.service")
-        assert [cluster.active(unit) for unit in files] == [["node1"], ["node2"], ["node2"], ["node2"]]
+        cluster.wait(lambda: cluster.active("part.service"), "the part is back")
+        assert [cluster.active(unit) for unit in files] == [["node1"], *4 * [["node2"]]]
