@@ -99,6 +99,62 @@ def test_what_needs_it_to_last_is_refused(key: str) -> None:
     assert (start(world).status, where(world, "web")) == (1, "")
 
 
+def interrupt(world: World, how: str) -> None:
+    """Let the runs of the command, which take two seconds, come to nothing that is known."""
+    for node in "ab":
+        if how == "stopped":
+            world.systemctl(node, "stop", u("tables"))
+        else:
+            world[node].kill_agent()
+
+
+@EITHER
+@pytest.mark.parametrize(("how", "at"), [("stopped", SEC), ("unseen", 2 * SEC - 50 * MSEC)])
+@pytest.mark.parametrize("unit", ["web", "app"])
+def test_nobody_waits_for_runs_that_are_over(instances: int | None, how: str, at: int, unit: str) -> None:
+    web = on("web", "c", requires="tables", after="tables", instances=instances)
+    world = cluster(on("tables", "a", "b", instances=None), web, on("app", "c", requires="web", after="web"))
+    world.run(3 * SEC)
+    behave(world, "tables", is_brief=True, start_usec=2 * SEC)
+    request = StartUnits(unit=u(unit), is_waiting=True)
+    calls = (world.systemctl("c", "start", u(unit)), world.synodctl("c", request))
+    world.run(at)
+    interrupt(world, how)
+    world.run(6 * SEC)
+    assert ([call.status for call in calls], where(world, "web")) == ([1, 1], "")
+    assert calls[1].answer.endswith("tables.service is down; start it with: systemctl start tables.service")
+    assert (systemctl(world, "c", "start", unit).status, where(world, unit)) == (0, "c")
+
+
+def test_a_run_that_follows_a_stopped_one_at_once_is_waited_for() -> None:
+    world = prepared()
+    behave(world, "tables", start_usec=2 * SEC)
+    call = world.systemctl("c", "start", u("web"))
+    for _ in range(3):
+        world.run(1500 * MSEC)
+        interrupt(world, "stopped")
+        world.run(600 * MSEC)
+        for node in "ab":
+            world.systemctl(node, "start", u("tables"))
+    world.wait(call)
+    assert (call.status, where(world, "web")) == (0, "c")
+
+
+@pytest.mark.parametrize(("stopped", "status"), [(["db"], 0), (["spare"], 0), (["db", "spare"], 1)], ids=str)
+def test_one_of_several_is_waited_for_while_one_is_left(stopped: list[str], status: int) -> None:
+    providers = (on(name, "a", instances=None) for name in ("db", "spare"))
+    world = cluster(*providers, on("web", "c", requires_any="db spare"))
+    world.run(3 * SEC)
+    for name in ("db", "spare"):
+        behave(world, name, start_usec=5 * SEC)
+    call = world.systemctl("c", "start", u("web"))
+    world.run(SEC)
+    for name in stopped:
+        world.systemctl("a", "stop", u(name))
+    world.run(6 * SEC)
+    assert call.status == status
+
+
 def test_a_service_that_ends_by_itself_has_not_done_its_work() -> None:
     world = prepared()
     behave(world, "tables", is_brief=False)

@@ -35,3 +35,13 @@ def test_one_that_fails_has_to_be_skipped_everywhere(cluster: Cluster, host: str
     with cluster.units({"each.service": command, "other.service": USER}):
         assert cluster.systemctl("node1", "start", "other.service", timeout=20) == status
         assert cluster.active("other.service") == ([] if status else ["node1"])
+
+
+def test_nobody_waits_for_runs_that_were_stopped(cluster: Cluster) -> None:
+    """Each stops itself, and is not left failed for that."""
+    program = "/bin/sh -c 'systemctl stop --no-block %n; exec sleep 60'"
+    command = f"{COMMAND}ExecStart={program}\nSuccessExitStatus=TERM\n"
+    with cluster.units({"each.service": command, "other.service": USER}):
+        assert cluster.systemctl("node1", "start", "other.service", timeout=20) == 1
+        assert cluster.property("node2", "each.service", "ActiveState") == "inactive"
+        assert cluster.active("other.service") == []

@@ -25,13 +25,14 @@ from synod.engine.lobby import STATUS_USEC, Lobby
 from synod.engine.memos import Memos
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
+from synod.engine.prospect import Prospect, Verdict
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
 from synod.engine.restarts import Restarts
 from synod.engine.resumption import Resumption
 from synod.engine.rivals import is_contested, is_tied
 from synod.engine.spares import NO_START, Spares
-from synod.engine.verdict import Judge, Prospect, Verdict
+from synod.engine.verdict import Judge
 from synod.engine.waiting import NEVER, Waiting
 from synod.engine.wishing import Wishing
 from synod.model.command import Ending
@@ -246,13 +247,14 @@ class Clients:
     def _pronounce(self, one: Waiting, verdict: Verdict) -> None:
         row = self._desk.row(one.unit)
         end = row.failure if row.failure is not None and row.failure.ending is Ending.FINISHED else None
+        is_lost = self._launches.is_stalled(one, verdict) or verdict.prospect is Prospect.HOPELESS
         if end is not None and (row.has_been_up or end.was_skipped) and not isinstance(one.request, Want):
             # As on one node, where the start of what has done its work is no failure, nor what is skipped.
             what = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
             self.lobby.end_away(one, f"{one.unit} {what} on {end.node}")
-        elif verdict.prospect is Prospect.HOPELESS and self._desk.now < one.news_until:
+        elif is_lost and self._desk.now < one.news_until:
             self.lobby.show(one, f"waiting for news: {verdict.text}")
-        elif verdict.prospect is Prospect.HOPELESS:
+        elif is_lost:
             self.lobby.end(one, ExitStatus.FAILURE, verdict.text)
         elif isinstance(one.request, StartUnits):
             self._launches.look_at(one, verdict)

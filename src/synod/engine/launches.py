@@ -9,8 +9,10 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.desk import Desk
 from synod.engine.lobby import Lobby
+from synod.engine.prospect import Prospect, Verdict
 from synod.engine.readiness import Readiness
-from synod.engine.verdict import FAILURE_USEC, Judge, Prospect, Verdict
+from synod.engine.requests import Want
+from synod.engine.verdict import FAILURE_USEC, Judge
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.rows import Row, barred
 
@@ -60,6 +62,12 @@ class Launches:
             return False
         one.ended_at = one.ended_at or now
         return one.ended_at + FAILURE_USEC <= now
+
+    def is_stalled(self, one: Waiting, verdict: Verdict) -> bool:
+        """Whether a provider has ended on all nodes without serving; that has to stand, too."""
+        is_own = verdict.stalled == one.unit and not isinstance(one.request, Want)  # which is about to start
+        one.stalled_at = (one.stalled_at or self._desk.now) if verdict.stalled and not is_own else NEVER
+        return one.stalled_at != NEVER and one.stalled_at + FAILURE_USEC <= self._desk.now
 
     def _end(self, one: Waiting, row: Row, missing: list[NodeName]) -> None:
         """Say what has become of the instances that are not up."""

@@ -4,8 +4,6 @@
 The same words answer a waiting gate, ``synodctl why`` and the status line of a waiter.
 """
 
-from dataclasses import dataclass
-from enum import Enum, auto
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -16,6 +14,7 @@ from synod.engine.desk import NO_UNIT, Desk
 from synod.engine.fall import ground
 from synod.engine.followers import leaving
 from synod.engine.places import Places
+from synod.engine.prospect import Prospect, Verdict
 from synod.engine.readiness import Readiness
 from synod.engine.rivals import left_of, rival_of
 from synod.engine.waiting import NEVER
@@ -29,25 +28,6 @@ from synod.planner.constraints import awaited, stands_in_the_way
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long the failure of an instance has to stand: it may be that of the run before the last word."""
 TRYING: Final = (AUTO_RESTART, *MOVING_STATES)
-
-
-class Prospect(Enum):
-    """What a start of a unit has before it."""
-
-    UP = auto()
-    WAITING = auto()
-    HOPELESS = auto()
-    """It will not come up unless somebody changes something."""
-
-
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    """A prospect and the sentence that explains it."""
-
-    prospect: Prospect
-    text: str
-    is_circle: bool = False
-    """Whether the units wait for each other."""
 
 
 class Judge:
@@ -316,7 +296,7 @@ class Judge:
                 wanted = (spec.share_of(name) if spec is not None else None) or name
                 beside = self._readiness.beside(name, spec)
                 where = f" on {' or '.join(beside)}" if beside else ""
-                waiting = Verdict(Prospect.WAITING, f"{unit} waits for {wanted}{where}: {below.text}")
+                waiting = below.behind(f"{unit} waits for {wanted}{where}")
         waiting = waiting or self._any_provider(unit, path)
         if waiting is not None:
             return waiting
@@ -343,11 +323,12 @@ class Judge:
         if not names or any(self._readiness.serves(name, spec) for name in names):
             return None
         below = [self._lasting(name, path) for name in names]
-        hopeful = next((one for one in below if one.prospect is not Prospect.HOPELESS), None)
-        if hopeful is None:
+        left = [one for one in below if one.prospect is not Prospect.HOPELESS]
+        if not left:
             reasons = "; ".join(one.text for one in below)
             return Verdict(Prospect.HOPELESS, f"{unit} requires one of {', '.join(names)}: {reasons}")
-        return Verdict(Prospect.WAITING, f"{unit} waits for one of {', '.join(names)}: {hopeful.text}")
+        hopeful = next((one for one in left if not one.stalled), left[0])
+        return hopeful.behind(f"{unit} waits for one of {', '.join(names)}")
 
     def _company(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict | None:
         """Say whom a unit that has no place yet waits for to have one."""
@@ -391,8 +372,8 @@ class Judge:
         if self.places.may_come(row, spec):
             return Verdict(Prospect.WAITING, f"{unit} is starting")
         if not failed:
-            state = "is done" if row.is_done else "is down"
-            return Verdict(Prospect.WAITING, f"{unit} {state}; start it with: systemctl start {unit}")
+            text = f"{unit} is {'done' if row.is_done else 'down'}; start it with: systemctl start {unit}"
+            return Verdict(Prospect.WAITING, text, stalled=NO_UNIT if row.is_done else unit)
         since = known[1] if known is not None and known[0] == row.revision else self._desk.now
         self._failed[unit] = (row.revision, since)
         prospect = Prospect.HOPELESS if since + FAILURE_USEC <= self._desk.now else Prospect.WAITING

@@ -37,6 +37,8 @@ class Waiting:
     """Until when other nodes may report what this one has just told them of."""
     ended_at: Usec = NEVER
     """Since when all instances that it waits for are said to be down."""
+    stalled_at: Usec = NEVER
+    """The same of a provider, however far down."""
     revision: int = 0
     """The entry of its own wish, if it needed one."""
     overrules: int = 0

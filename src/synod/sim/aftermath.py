@@ -7,8 +7,8 @@ from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.guard import FUSE
 from synod.engine.node import Node
+from synod.engine.prospect import Prospect
 from synod.engine.requests import Drain, PauseAll
-from synod.engine.verdict import Prospect
 from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.rows import Row
