@@ -75,13 +75,15 @@ conformance: host deb ## every dependency and event on one node and across three
 	@PYTHONPATH=src:tools $(PYTHON) -B -m conformance --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/conformance
 
 FAULTS := 104
+# make faults KINDS=killed,killed-all LOAD=4 plays these two, while four busy loops compete with the nodes.
+KINDS :=
+LOAD := 0
 faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (15 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --kinds "$(KINDS)" --load $(LOAD) \
+		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
-# make faults-crowd LOAD=4 has four busy loops compete with the nodes.
-LOAD := 0
-faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes)
+faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes); takes LOAD=
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --load $(LOAD) --deb $(BUILD)/synod_*_all.deb \
 		--output $(BUILD)/faults-crowd
 

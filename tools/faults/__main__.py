@@ -24,6 +24,7 @@ from faults.stage import PAIR, Stage
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 from witness import silence
+from witness.load import busy
 from witness.stamps import overlaps
 
 RUNS: Final = 104
@@ -119,6 +120,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="make faults", description="Recorded fault runs on real nodes.")
     parser.add_argument("--runs", type=int, default=RUNS, help=f"how many (default: {RUNS})")
     parser.add_argument("--kinds", default="", help="only these, by name and separated by commas")
+    parser.add_argument("--load", type=int, default=0, help="busy loops beside the nodes (default: 0)")
     parser.add_argument("--release", default="trixie", help="of the nodes (default: trixie)")
     parser.add_argument("--deb", type=Path, required=True, help="package of Synod")
     parser.add_argument("--output", type=Path, default=Path("build/faults"), help="where the record goes")
@@ -132,7 +134,8 @@ def main() -> int:
             parser.error(f"no kind '{name}'; there are {', '.join(names)}")
     kinds = [kind for kind in KINDS if kind.name in wanted and kind.release in ("", options.release)]
     try:
-        return _record(kinds, options.runs, options.release, options.deb, options.output)
+        with busy(options.load):
+            return _record(kinds, options.runs, options.release, options.deb, options.output)
     except SynodError as error:
         print(f"faults: {error}", file=sys.stderr)
         return int(error.exit_status)

@@ -6,13 +6,10 @@ wrong, with exit status 1. The journals of the nodes go to build/faults-crowd/.
 """
 
 import argparse
-import contextlib
 import json
-import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 from conformance.stage import form
@@ -21,6 +18,7 @@ from faults_crowd.stage import LIMIT_SEC, NODES, Stage
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 from witness import journal
+from witness.load import busy
 
 
 def main() -> int:
@@ -40,7 +38,7 @@ def main() -> int:
         with Lab("crowd") as lab:
             lab.up(nodes=len(NODES), release=options.release, deb=options.deb)
             form(lab)
-            with _busy(options.load):
+            with busy(options.load):
                 figures = {"load": options.load} | _play_all(Stage(lab, options.units))
             _keep_journals(lab, options.output)
     except SynodError as error:
@@ -48,16 +46,6 @@ def main() -> int:
         return int(error.exit_status)
     print(json.dumps({"bench": "faults-crowd", "figures": figures}), flush=True)
     return 1 if figures["wrong"] else 0
-
-
-@contextlib.contextmanager
-def _busy(count: int) -> Iterator[None]:
-    """Have processes compete for the processors, each as a session; they end with this one in any case."""
-    argv = ("/bin/sh", "-c", f"while kill -0 {os.getpid()}; do :; done 2>/dev/null")
-    with contextlib.ExitStack() as loops:
-        for _ in range(count):
-            loops.callback(loops.enter_context(subprocess.Popen(argv, start_new_session=True)).kill)
-        yield
 
 
 def _play_all(stage: Stage) -> dict[str, float]:
