@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The agent's nice value ranks its session, if that is its own; ``make faults-crowd LOAD=4`` shows why."""
+"""The agent's nice value ranks its session, if that is its own; ``make faults LOAD=8`` shows why."""
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -18,3 +20,21 @@ def test_only_the_leader_of_a_session_ranks_it(
     monkeypatch.setattr(os, "getpriority", lambda *_: -15)
     autogroup.share_nice_value()
     assert [path.read_text() for path in tmp_path.iterdir()] == written
+
+
+START = """
+import gc, os, sys, types
+from synod.agent import __main__, autogroup
+def tell(text, encoding):
+    print(text, "asyncio" in sys.modules, gc.isenabled())
+autogroup.AUTOGROUP, os.getpriority = types.SimpleNamespace(write_text=tell), lambda *_: -15
+sys.argv = ["synodd", "--version"]
+__main__.start()
+"""
+
+
+def test_the_imports_are_ahead_of_services_but_less_than_the_agent() -> None:
+    source = {"PYTHONPATH": str(Path(autogroup.__file__).parents[2])}
+    argv = (sys.executable, "-B", "-c", START)
+    said = subprocess.check_output(argv, env=source, start_new_session=True, text=True, timeout=60)
+    assert said.splitlines()[:2] == ["-8 False True", "-15 True True"]

@@ -14,8 +14,11 @@ from typing import Final
 AUTOGROUP: Final = Path("/proc/self/autogroup")
 
 
-def share_nice_value() -> None:
-    """Give this process's session its nice value, unless that is somebody else's, such as a shell's."""
+def share_nice_value(lowest: int = -20) -> None:
+    """Give this process's session its nice value, unless that is somebody else's, such as a shell's.
+
+    ``lowest`` limits how far ahead the session gets: from -20, the farthest, to 19.
+    """
     if os.getsid(0) == os.getpid():
         with contextlib.suppress(OSError):  # a kernel without the feature, or no right to be ahead
-            AUTOGROUP.write_text(str(os.getpriority(os.PRIO_PROCESS, 0)), encoding="ascii")
+            AUTOGROUP.write_text(str(max(lowest, os.getpriority(os.PRIO_PROCESS, 0))), encoding="ascii")

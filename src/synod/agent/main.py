@@ -7,7 +7,6 @@ import signal
 import sys
 
 from synod import __version__
-from synod.agent.autogroup import share_nice_value
 from synod.agent.daemon import Daemon
 from synod.base.errors import StorageError, SynodError
 from synod.base.exits import ExitStatus
@@ -27,7 +26,6 @@ def main() -> None:
         sys.stdout.write(f"synodd {__version__}\n")
         return
     sys.setswitchinterval(_SWITCH_SEC)
-    share_nice_value()
     journal, paths = Journal(), Paths.from_environment()
     handlers = [JournalHandler(journal)]
     logging.basicConfig(level=logging.DEBUG, format="%(message)s", handlers=handlers, force=True)
@@ -69,7 +67,3 @@ def _leaves(group: BaseExceptionGroup[SynodError]) -> list[SynodError]:
     for error in group.exceptions:
         found += _leaves(error) if isinstance(error, BaseExceptionGroup) else [error]
     return found
-
-
-if __name__ == "__main__":
-    main()
