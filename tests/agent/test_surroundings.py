@@ -54,7 +54,7 @@ async def read(unit: UnitName) -> LocalUnit:
 async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     generated, events = Generated(), list[Event]()
     home = surroundings.Surroundings(
-        Bus(), generated, None, None, events.append, {}  # type: ignore[arg-type]
+        Bus(), generated, None, None, events.append, {}, None  # type: ignore[arg-type]
     )
     generated.home = home
     monkeypatch.setattr(home.jobs, "read", read)
@@ -70,7 +70,7 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
 async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
     events = list[Event]()
     home = surroundings.Surroundings(
-        Bus(), Generated(), None, None, events.append, {}  # type: ignore[arg-type]
+        Bus(), Generated(), None, None, events.append, {}, None  # type: ignore[arg-type]
     )
     for unit in (DB, "synod-gate@db.service.service", "synod-hold@db.service.service"):
         home.on_job_new(UnitName(unit))

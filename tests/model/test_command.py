@@ -67,8 +67,8 @@ GOLDEN: list[tuple[Command, str]] = [
         "9803a174c4020102a162a831302e302e302e32cd1b58a26631a77769746e657373",
     ),
     (
-        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True, since=7),
-        "9604a161a66f6e6c696e65a26231c307",
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True, since=7, lease_usec=9_000_000),
+        "9704a161a66f6e6c696e65a26231c307ce00895440",
     ),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
     (RemoveNode(node=A), "9206a161"),
@@ -168,6 +168,10 @@ OLDER: list[tuple[Command, str]] = [
                                      SpecReport(unit=WEB, spec=None)), is_complete=True),
         "9407a1619293aa64622e73657276696365dc0013aa64622e7365727669636591a9782e736572766963659090"
         "9090909090c0ce055d4a80909090010003ce23c34600c3c393ab7765622e73657276696365c0c2c3",
+    ),
+    (
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True, since=7),
+        "9604a161a66f6e6c696e65a26231c307",
     ),
     (SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True), "9504a161a66f6e6c696e65a26231c3"),
     (

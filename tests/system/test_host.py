@@ -126,6 +126,43 @@ def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
     assert running.invocation("node2", "web.service") == web
 
 
+SETTINGS = "/run/synod/synod.conf.d/lease.conf"
+GENERATOR = "/run/systemd/system-generators/slow"
+
+
+@pytest.fixture
+def patient(running: Cluster) -> Iterator[Cluster]:
+    """The same with three times the lease on node2, until its next boot."""
+    try:
+        running.lab.write("node2", SETTINGS, f"[Cluster]\nLeaseSec={3 * LEASE_SEC}\n")
+        running.ok("node2", "systemctl", "restart", "synod.service")
+        running.settle()
+        running.ok("node2", "synodctl", "start", "--wait", "web.service")
+        time.sleep(2)  # the fuse is lit anew, and fed
+        yield running
+    finally:
+        if running.lab.is_on("node2"):
+            running.lab.kill("node2")
+
+
+def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cluster) -> None:
+    web = patient.invocation("node2", "web.service")
+    patient.lab.write("node2", GENERATOR, f"#!/bin/sh\nsleep {LEASE_SEC + 2}\n")
+    patient.ok("node2", "chmod", "755", GENERATOR)
+    patient.ok("node2", "systemctl", "daemon-reload")
+    advice = "One that takes about 15s resets this node"
+    patient.wait(lambda: advice in patient.journal("node2", "-u", "synod.service"), "the agent warns")
+    time.sleep(2)  # it is fed again
+    assert (patient.invocation("node2", "web.service"), patient.states()["node2"]) == (web, "online")
+    began = time.monotonic()
+    patient.kill_agent("node2", "-STOP")
+    for other in ("node1", "node3"):
+        patient.lab.cut("node2", other)
+    patient.wait(lambda: not patient.lab.is_on("node2"), "the fuse blows", timeout=3 * LEASE_SEC + 1)
+    assert time.monotonic() - began > 2 * LEASE_SEC
+    assert patient.states()["node2"] == "lost", "a takeover would have come too early"
+
+
 def test_a_short_feed_stays_short_when_pid_1_begins_anew(cluster: Cluster) -> None:
     """Else a late feed would give the fuse its whole length after all."""
     watched = "[Service]\nExecStart=/bin/sleep infinity\nWatchdogSec=1h\nWatchdogSignal=SIGKILL\n"

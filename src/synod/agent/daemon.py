@@ -21,6 +21,7 @@ from synod.agent.logs import PLACES, contradiction, open_log
 from synod.agent.member import RunningMember, as_error
 from synod.agent.membership import Membership, MembershipFiles
 from synod.agent.migration import Migration
+from synod.agent.reloads import Reloads
 from synod.agent.routes import own_address
 from synod.agent.surroundings import Surroundings, host_name
 from synod.base.errors import (
@@ -85,6 +86,7 @@ class Daemon:
             journal,
             self.feed,
             settings.of_units,
+            Reloads(journal, lambda: self.member.node.lease.fused if self.member is not None else None),
         )
         self.member: RunningMember | None = None
         self.bystander: Bystander | None = None

@@ -8,6 +8,7 @@ what a new cluster is to have, and how etcd is reached.
 import logging
 import ssl
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol
 from urllib.parse import urlsplit
@@ -46,7 +47,7 @@ class Log(Protocol):
 
     @property
     def lease(self) -> LeaseTiming:
-        """How long exclusive units go on when nobody confirms that they may; the same on all nodes."""
+        """How long exclusive units go on when nobody confirms that they may."""
 
     @property
     def core(self) -> LogCore:
@@ -100,8 +101,6 @@ def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Ga
 class LogOnDisk:
     """This node's part of a log that the nodes keep themselves."""
 
-    lease = LeaseTiming()
-
     def __init__(
         self,
         settings: Settings,
@@ -111,6 +110,7 @@ class LogOnDisk:
         *,
         is_new: bool,
     ) -> None:
+        self.lease: Final = LeaseTiming(asked=settings.lease_usec)
         if is_new:
             create_log(files.log, membership.log_identity)
         self._writer = LogWriter(
@@ -142,8 +142,6 @@ class LogOnDisk:
 class LogInEtcd:
     """This node's way to a log that an etcd keeps, and its own record of it."""
 
-    lease = PATIENT
-
     def __init__(
         self,
         settings: Settings,
@@ -153,6 +151,7 @@ class LogInEtcd:
         *,
         is_new: bool,
     ) -> None:
+        self.lease: Final = replace(PATIENT, asked=settings.lease_usec)
         self._gateway = open_gateway(settings, feed)
         self._record = _open_record(files, membership, feed, is_new=is_new)
         self.core: Final = EtcdLog(

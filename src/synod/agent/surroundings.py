@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 from synod.agent.doorman import Doorman
 from synod.agent.jobs import JobRunner
 from synod.agent.linter import lint
+from synod.agent.reloads import Reloads
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
@@ -23,6 +24,7 @@ from synod.config.load import host_below, parse_unit
 from synod.config.specifiers import Host, split_name
 from synod.engine.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.engine.guard import FUSE
+from synod.log.clock import now
 from synod.model.spec import UnitSpec
 from synod.model.unit import LocalUnit, bound_of, due_of, hold_of, mirror_of, subject_of
 from synod.systemd.activation import Activation
@@ -58,6 +60,7 @@ class Surroundings:
         journal: Journal,
         feed: Callable[[Event], None],
         defaults: Mapping[str, Any],
+        reloads: Reloads,
     ) -> None:
         self.manager = Manager(bus, self)
         self.doorman = Doorman(Activation(bus), self.manager, journal)
@@ -66,6 +69,7 @@ class Surroundings:
         self._gate_files = gate_files
         self._journal = journal
         self._feed = feed
+        self._reloads = reloads
         self._defaults = defaults
         """What annotations say that do not say it themselves (synod.conf(5))."""
         self._watched: dict[UnitName, None] = {}
@@ -137,6 +141,7 @@ class Surroundings:
 
     def on_reloading(self, is_reloading: bool) -> None:
         """Read the annotations when a reload has ended."""
+        self._reloads.note(now(), is_reloading=is_reloading)
         if not is_reloading:
             self._reread.set()
 

@@ -37,6 +37,9 @@ class MessageId(StrEnum):
 
     LEASE_LOST = "8a46f3cd65ab4b2495f25f3a0c65c765"
 
+    SLOW_RELOAD = "2b6a3713847647af8f1e75e2b11a8eda"
+    """SYNOD_REASON="""
+
     UNIT_STARTED = "31c137906d0943eba862ccb4b465a782"
     """SYNOD_REASON="""
 

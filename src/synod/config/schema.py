@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from synod.base.usec import Usec, format_span
+from synod.base.usec import USEC_PER_SEC, Usec, format_span, parse_span
 from synod.config.keys import SCALAR_KEYS
 from synod.config.terms import parse_condition
 from synod.config.values import (
@@ -24,6 +24,7 @@ from synod.config.values import (
     words,
 )
 from synod.ledger.timing import Timing
+from synod.model.rows import LEASE_USEC
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT, FAILURE_EXPIRE_DEFAULT
 
 Value = str | int | Usec
@@ -33,6 +34,9 @@ DEFAULTS: Final = "Defaults"
 """The section whose keys are those of annotations."""
 EMBEDDED: Final = "embedded"
 ETCD: Final = "etcd"
+
+LEASE_MAX: Final = Usec(300 * USEC_PER_SEC)
+"""Three times what systemd allows its generators, and some more."""
 
 _TIMING: Final = Timing()
 
@@ -84,6 +88,13 @@ def _conditions(text: str) -> str:
     return text
 
 
+def _lease(text: str) -> Usec:
+    span = parse_span(text)
+    if not LEASE_USEC <= span <= LEASE_MAX:
+        raise ValueError(f"a time span from {format_span(LEASE_USEC)} to {format_span(LEASE_MAX)} is needed")
+    return span
+
+
 SETTINGS: Final[tuple[Setting, ...]] = (
     Setting(
         section="Cluster",
@@ -101,6 +112,15 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         parse=parse_port,
         default=8470,
         help="Takes a port number, on which this node listens, TCP and UDP.",
+    ),
+    Setting(
+        section="Cluster",
+        key="LeaseSec",
+        field="lease_usec",
+        parse=_lease,
+        default=LEASE_USEC,
+        help="Takes a time span: how long this node may be silent, or its PID 1 busy, before its fuse resets"
+        " it. The others wait as long before they take over.",
     ),
     Setting(
         section="Log",
@@ -208,6 +228,7 @@ class Settings:
 
     address: str
     port: int
+    lease_usec: Usec
     log: str
     heartbeat_usec: Usec
     election_timeout_usec: Usec

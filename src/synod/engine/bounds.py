@@ -117,7 +117,7 @@ def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, office: U
     missed = 2 * _hearing(state)
     if devices and not state.nodes[node].has_fuse:
         return Usec(max(office, missed) + SILENT_USEC + devices * ANSWER_USEC)
-    return max(office, Usec(missed + lease.takeover))
+    return max(office, Usec(missed + lease.of(state.nodes[node]).takeover))
 
 
 def _hearing(state: ClusterState) -> Usec:

@@ -9,28 +9,31 @@ The leader's side: a node's lease can be no younger than the leader's last answe
 every lease for renewed when one of its voters last confirmed another leader: no predecessor was confirmed by
 a majority after that, so no later request renewed a lease.
 
+How long a node's lease is, the log says (LeaseSec=). An entry that makes it longer is a word on the node's
+state, and so voids every proof that was reckoned with the shorter one.
+
 A confirmation is a message to every node and back. So that all leases share one, each answer says when to
 ask next: just before the leader renews its own. No node asks later for that than it would have.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, Usec, sooner
 from synod.engine.desk import Desk
 from synod.engine.messages import LeaseReply, LeaseRequest
 from synod.model.command import NodeState
+from synod.model.rows import LEASE_USEC, NodeRow
 
 OPEN_MAX: Final = 16
-"""Requests whose answers are awaited; older ones could renew nothing any more."""
+"""Requests whose answers are awaited; older ones could not renew a usual lease any more."""
 AHEAD_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """How long before the leader's own renewal the others ask: a round trip and a late timer. A request waits
 for that renewal twice as long at the most; any other gets a confirmation at once.
 """
 
-LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 RENEW_USEC: Final = Usec(500 * USEC_PER_MSEC)
 SPARE_USEC: Final = Usec(250 * USEC_PER_MSEC)
 RESET_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -41,7 +44,9 @@ class LeaseTiming:
     """How long a lease lasts, and what happens when in it."""
 
     lease: Usec = LEASE_USEC
-    """At this age the fuse has reset the node. The same on all nodes."""
+    """At this age the fuse has reset the node."""
+    asked: Usec = LEASE_USEC
+    """What this node asks the log for (LeaseSec=)."""
     renew: Usec = RENEW_USEC
     """Between two requests: three may be lost before anything stops."""
     spare: Usec = SPARE_USEC
@@ -52,6 +57,12 @@ class LeaseTiming:
     """By how much clocks may differ in speed."""
     reset: Usec = RESET_USEC
     """From the fuse's end to that of the node's last process; measured: 0.1 s."""
+
+    def of(self, node: NodeRow | None) -> "LeaseTiming":
+        """Return that of a node, whose lease may be a longer one."""
+        if node is None or node.lease_usec <= self.lease:
+            return self
+        return replace(self, lease=Usec(node.lease_usec))
 
     @property
     def stop_at(self) -> Usec:
@@ -70,9 +81,7 @@ class Lease:
     def __init__(self, desk: Desk, timing: LeaseTiming, confirm: Callable[[int], None]) -> None:
         self._desk = desk
         self._confirm = confirm
-        self.timing = timing
-        self._stop_at: Final = timing.stop_at
-        self._takeover: Final = timing.takeover
+        self.usual: Final = timing
         self.leader: NodeName | None = None
         self._nonce = 0
         self._base: Usec | None = None
@@ -93,11 +102,23 @@ class Lease:
         """Whether this node renews its lease no more, until its agent or the machine starts anew."""
 
     @property
+    def timing(self) -> LeaseTiming:
+        """That of this node; what an earlier incarnation has asked for nobody waits for."""
+        row = self._desk.state.nodes.get(self._desk.me)
+        return self.usual.of(row if row is not None and row.boot == self._desk.boot else None)
+
+    @property
+    def fused(self) -> Usec | None:
+        """How long this node's lease is, if a fuse ends with it whenever exclusive units run here."""
+        row = self._desk.state.nodes.get(self._desk.me)
+        return self.timing.lease if row is not None and row.has_fuse else None
+
+    @property
     def deadline(self) -> Usec | None:
         """When to renew, or when the lease passes one of its marks."""
         since = self._base if self._base is not None else self._begun_at
-        if since is not None and since + self._stop_at > self._desk.now:
-            return sooner(self._renew_at, Usec(since + self._stop_at))
+        if since is not None and (stop := since + self.timing.stop_at) > self._desk.now:
+            return sooner(self._renew_at, Usec(stop))
         return self._renew_at
 
     @property
@@ -117,13 +138,13 @@ class Lease:
     @property
     def is_fresh(self) -> bool:
         """Whether exclusive units may start and go on."""
-        return self._base is not None and self._desk.now - self._base < self._stop_at
+        return self._base is not None and self._desk.now - self._base < self.timing.stop_at
 
     @property
     def is_running_out(self) -> bool:
         """Whether exclusive units have to stop; a new agent gets the same time for its first answer."""
         since = self._base if self._base is not None else self._begun_at
-        return since is not None and self._desk.now - since >= self._stop_at
+        return since is not None and self._desk.now - since >= self.timing.stop_at
 
     @property
     def fed_until(self) -> Usec:
@@ -167,7 +188,7 @@ class Lease:
         if self._renew_at is not None and self._renew_at <= self._desk.now:
             # A leader sets the pace; its confirmation takes the place of the heartbeat that is about due.
             lead = AHEAD_USEC if self._counted_from is not None else 0
-            self._renew_at = Usec(self._desk.now + self.timing.renew - lead)
+            self._renew_at = Usec(self._desk.now + self.usual.renew - lead)
             self._ask()
             self._is_hurried = False
 
@@ -251,4 +272,5 @@ class Lease:
         """Say when a node's lease has certainly run out; None while this node does not lead."""
         if self._counted_from is None:
             return None
-        return Usec(self._answered.get(node, self._counted_from) + self._takeover)
+        takeover = self.usual.of(self._desk.state.nodes.get(node)).takeover
+        return Usec(self._answered.get(node, self._counted_from) + takeover)

@@ -96,7 +96,7 @@ class Parts:
         )  # fmt: skip
         self.orders: Final = Orders(desk, self.readiness)
         self.farewell: Final = self._farewell(desk, ledger, log)
-        self.reporter: Final = Reporter(desk, self.proposals, self.keeper.everywhere.deeds)
+        self.reporter: Final = Reporter(desk, self.proposals, self.keeper.everywhere.deeds, lease.asked)
         self.lease: Final = Lease(desk, lease, log.confirm)
         self.guard: Final = Guard(desk, self.lease, self.keeper)
         self.resets: Final = Resets(desk, self.lease, self.proposals, lambda: ledger.voters)

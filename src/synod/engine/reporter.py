@@ -38,10 +38,11 @@ FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
 class Reporter:
     """Registration, annotations and observations of this node."""
 
-    def __init__(self, desk: Desk, proposals: Proposals, deeds: Deeds) -> None:
+    def __init__(self, desk: Desk, proposals: Proposals, deeds: Deeds, lease: Usec) -> None:
         self._desk = desk
         self._proposals = proposals
         self._deeds = deeds
+        self._lease = lease
         self.devices: tuple[NodeName, ...] | None = None
         """Nodes that this one could fence; None until its devices have been asked."""
         self._is_registering = False
@@ -112,6 +113,7 @@ class Reporter:
             has_fuse=has_fuse,
             # What is said of a fuse holds for this agent: it may end before the word is in the log.
             since=row.since if has_fuse is not None else None,
+            lease_usec=self._lease,
         )
         self._proposals.put(command, settled, patience=FOR_EVER)
 

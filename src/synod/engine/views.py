@@ -255,7 +255,7 @@ def list_bounds(node: Node) -> list[Json]:
             "why_never": bound.why_never,
         }
         for bound in bounds(
-            node.state, node.ledger.timing, node.lease.timing, node.ledger.voters, node.ledger.vacancy
+            node.state, node.ledger.timing, node.lease.usual, node.ledger.voters, node.ledger.vacancy
         )
     ]
 

@@ -265,7 +265,8 @@ class Vigil:
         Not more: of one that can be told nothing, nothing can be had.
         """
         if self._hearsay.is_vouched_for(name, loss.since):
-            return max(loss.patience, Usec(loss.since + self._lease.timing.lease))
+            timing = self._lease.usual.of(self._desk.state.nodes.get(name))
+            return max(loss.patience, Usec(loss.since + timing.lease))
         return loss.patience
 
     def _give_way(self, name: NodeName) -> None:

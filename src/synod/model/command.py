@@ -96,6 +96,8 @@ class SetNode:
     """Take effect only while this entry is the last one about the node's state: a promise must not come true
     after a farewell.
     """
+    lease_usec: int = 0
+    """How long a lease the node asks for (LeaseSec=); see NodeRow."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

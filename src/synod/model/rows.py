@@ -2,8 +2,10 @@
 """The rows of the replicated state: one per unit, one per node."""
 
 from dataclasses import dataclass, field, replace
+from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import (
     ATTRIBUTES_MAX,
     BUILT_IN,
@@ -12,9 +14,12 @@ from synod.model.attributes import (
     is_attribute_name,
     is_attribute_value,
 )
-from synod.model.command import Deed, Desired, Ending, GrantOrder, NodeState, RoleWish
+from synod.model.command import Deed, Desired, Ending, GrantOrder, NodeState, RoleWish, SetNode
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit import AUTO_RESTART, DOWN_STATES, UP_STATES
+
+LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""The shortest lease, and the usual one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -266,6 +271,18 @@ class NodeRow:
     """Nodes that this one could fence."""
     attributes: dict[str, str] = field(default_factory=dict)
     """What administrators say of it (set-attribute); those that are built in are not among them."""
+    lease_usec: int = LEASE_USEC
+    """The longest lease that this incarnation has asked for. It never shrinks: so a node that is behind in
+    the log counts on no more than the others wait for.
+    """
+
+    def take_word(self, command: SetNode) -> None:
+        """Note what the node says of its incarnation, its fuse and its lease."""
+        if command.boot != self.boot:
+            self.boot, self.has_fuse, self.lease_usec = command.boot, True, LEASE_USEC
+        if command.has_fuse is not None:
+            self.has_fuse = command.has_fuse
+        self.lease_usec = max(self.lease_usec, command.lease_usec)
 
     @property
     def may_be_granted(self) -> bool:

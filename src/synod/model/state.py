@@ -223,9 +223,8 @@ class ClusterState:
         if command.boot and command.boot != row.boot:
             # The new incarnation is the proof for the grants of the old one; a reboot, for all else too.
             units = self._void(row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
-            row.boot, row.has_fuse = command.boot, True
-        if command.boot and command.has_fuse is not None:
-            row.has_fuse = command.has_fuse
+        if command.boot:
+            row.take_word(command)
         if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
         row.state, row.since = command.state, index

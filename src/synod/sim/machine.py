@@ -6,14 +6,16 @@ from typing import Final, Protocol
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine import effects, events
 from synod.engine.compaction import GROWTH_BYTES_MIN
 from synod.engine.guard import FUSE
+from synod.engine.lease import LeaseTiming
 from synod.engine.node import Node
 from synod.ledger.effects import Ask
 from synod.ledger.machine import Raft
 from synod.ledger.membership import Configuration
+from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.agent import Agent
 from synod.sim.clock import Clock, Dice, DriftingClock, Timekeeper
@@ -84,6 +86,8 @@ class Machine:
         self.is_agent_wanted = True
         self.growth_bytes_min = GROWTH_BYTES_MIN
         """By how much the log grows between two snapshots."""
+        self.leases: tuple[int, ...] = (LEASE_USEC,)
+        """LeaseSec=; of several each agent gets another one."""
         self.is_going_down = False
         self.is_reexecuting = False
         """Whether PID 1 executes itself anew: it takes no calls, and tells nothing."""
@@ -222,6 +226,7 @@ class Machine:
             up_files=units_below(self.run, UP),
             stops=units_below(self.run, STOP),
             memos=memos_of(self.run),
+            lease=LeaseTiming(asked=Usec(self.leases[(self.boots + self._agents) % len(self.leases)])),
             growth_bytes_min=self.growth_bytes_min,
         )
         self.agent = Agent(self, node, self.clock, self.dice, self._network)

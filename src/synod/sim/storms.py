@@ -230,6 +230,13 @@ def draw_readings(dice: Dice, world: World) -> None:
             machine.files.reading_usec = dice.pick((0, 300, 1000, 3000, 8000)) * USEC_PER_MSEC
 
 
+def draw_leases(dice: Dice, world: World) -> None:
+    """Let the administrators of some clusters change LeaseSec= all the time."""
+    if dice.chance(0.15):
+        for machine in world.machines.values():
+            machine.leases = tuple(dice.pick((5, 5, 8, 15)) * USEC_PER_SEC for _ in range(3))
+
+
 def draw_overlap(dice: Dice, world: World) -> list[Deed]:
     """Draw jobs of two units that are only ordered, each begun while the other's may be under way.
 
@@ -271,6 +278,7 @@ def make_storm(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeN
         machine.growth_bytes_min = growth
     draw_devices(dice, world)
     draw_readings(dice.fork("reading"), world)
+    draw_leases(dice.fork("lease"), world)
     if dice.chance(0.5):
         for machine in world.machines.values():
             machine.drift(world.clock, dice.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX))
