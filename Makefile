@@ -83,9 +83,11 @@ faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (15 
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
-faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes); takes LOAD=
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --load $(LOAD) --deb $(BUILD)/synod_*_all.deb \
-		--output $(BUILD)/faults-crowd
+# make faults-crowd LOAD=4 LEASE=15 has busy loops too, and LeaseSec=15: without, a daemon-reload is too slow then.
+LEASE :=
+faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes)
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \
+		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
 
 LOG_FAULTS := 85
 faults-log: host ## LOG_FAULTS recorded faults under the log alone, embedded and in etcd, with clients that are judged (16 minutes)

@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from typing import Final
 
 from conformance.stage import form
 from faults_crowd.events import play, programme
@@ -20,12 +21,15 @@ from synod.lab.cluster import Lab
 from witness import journal
 from witness.load import busy
 
+SETTINGS: Final = "/etc/synod/synod.conf.d/lease.conf"
+
 
 def main() -> int:
     """Play all events."""
     parser = argparse.ArgumentParser(prog="make faults-crowd", description="Faults among many units.")
     parser.add_argument("--units", type=int, default=1000, help="how many run (default: 1000)")
     parser.add_argument("--load", type=int, default=0, help="busy loops beside the nodes (default: 0)")
+    parser.add_argument("--lease", default="", help="LeaseSec= of the nodes (default: that of synod.conf)")
     parser.add_argument("--release", default="bookworm", help="of the nodes (default: bookworm)")
     parser.add_argument("--deb", type=Path, required=True, help="package of Synod")
     parser.add_argument("--output", type=Path, default=Path("build/faults-crowd"), help="for the journals")
@@ -37,6 +41,9 @@ def main() -> int:
     try:
         with Lab("crowd") as lab:
             lab.up(nodes=len(NODES), release=options.release, deb=options.deb)
+            for node in NODES if options.lease else ():
+                lab.write(node, SETTINGS, f"[Cluster]\nLeaseSec={options.lease}\n")
+                lab.exec(node, ("systemctl", "restart", "synod.service"))
             form(lab)
             with busy(options.load):
                 figures = {"load": options.load} | _play_all(Stage(lab, options.units))
