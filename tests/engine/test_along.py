@@ -284,3 +284,21 @@ def test_nothing_is_started_for_what_is_stopped_in_the_middle_of_the_restart() -
     world.run(SEC)
     stop(world, "web")
     assert at_rest(world) == ("a", "", "")
+
+
+def test_a_stop_that_is_on_its_way_into_the_log_is_the_later_word_too() -> None:
+    web = on("web", "c", requires="db", wants="cache", after="db")
+    cache = on("cache", "b", requires="disk", failure_limit=0)
+    world = cluster(on("db", "a"), on("disk", "b"), cache, web)
+    systemctl(world, "c", "start", "web")
+    world.run(SEC)
+    behave(world, "web", stop_usec=50 * MSEC)
+    crash_cache(world).systemctl("a", "restart", u("db"))
+    world.run_until(lambda: where(world, "web") == "", "web stops")
+    for machine in world.machines.values():
+        machine.disk.delay_usec *= 500
+    world.synodctl("a", StopUnits(unit=u("disk"), is_waiting=False))
+    world.run(200 * MSEC)
+    for machine in world.machines.values():
+        machine.disk.delay_usec //= 500
+    assert (at_rest(world), where(world, "disk")) == (("a", "", "c"), "")

@@ -24,7 +24,9 @@ from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.deeds import Deeds
 from synod.engine.mirrors import LINGER_USEC
-from synod.engine.requests import MoveTo, StartUnits, StopUnits
+from synod.engine.prospect import Prospect, Verdict
+from synod.engine.requests import MoveTo, Place, StartUnits, StopUnits, Want
+from synod.engine.waiting import Waiting
 from synod.model.image import decode_state, encode_state
 from synod.model.unit import LocalUnit
 from synod.sim.world import Call, World
@@ -269,3 +271,36 @@ def test_what_counts(result: str, end: dict[str, object], *, is_heeded: bool, is
         deeds.job_done(idle.unit, result)
     deeds.look(idle.unit, is_heeded=is_heeded)
     assert (deeds.untold(idle.unit) is not None) == is_deed
+
+
+def test_a_start_that_found_its_own_gate_closed_is_no_deed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its job waits in PID 1, as behind a local unit, while what it requires crashes."""
+    tables, web = on("tables", "a", requires="disk", instances=None), on("web", "c", requires="tables")
+    world = cluster(on("disk", "b", failure_limit=0), tables, web)
+    behave(world, "tables", is_brief=True)
+    systemctl(world, "b", "start", "disk")
+    world.run(SEC)
+    services = world["a"].services
+    is_runnable = services._is_runnable
+    with monkeypatch.context() as patch:
+        patch.setattr(services, "_is_runnable", lambda job: job.unit != u("tables") and is_runnable(job))
+        world.systemctl("c", "start", u("web"))
+        world.run(200 * MSEC)
+        world["b"].services.crash(u("disk"))
+        world.run(300 * MSEC)
+    services._settle()
+    world.run(5 * SEC)
+    assert (runs(world), where(world, "web")) == ([0, 0], "")
+    systemctl(world, "b", "start", "disk")
+    becomes(world, lambda: (runs(world), where(world, "web")) == ([1, 0], "c"), "it is made up for")
+
+
+@pytest.mark.parametrize(("kind", "is_stalled"), [(Want, True), (Place, False)])
+def test_an_instance_that_is_down_does_not_stall_its_own_gate(kind: type[Want], *, is_stalled: bool) -> None:
+    world = prepared()
+    node = node_of(world, "a")
+    one = Waiting(0, kind(unit=u("tables")), node.desk.now, node.desk.now)
+    verdict = Verdict(Prospect.WAITING, "", stalled=u("tables"))
+    assert not node._parts.clients._launches.is_stalled(one, verdict)
+    world.run(2 * SEC)
+    assert node._parts.clients._launches.is_stalled(one, verdict) == is_stalled

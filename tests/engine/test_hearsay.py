@@ -1,24 +1,27 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What gossip says of a silent node: it may put a conclusion off, and proves nothing."""
 
+import pytest
 from scenario import MSEC, SEC, cluster, said, spec, systemctl, where
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import events, views
 from synod.engine.hearsay import BLIND_USEC
-from synod.engine.lease import LEASE_USEC
 from synod.engine.vigil import SILENT_USEC
 from synod.gossip.members import Status
+from synod.model.rows import LEASE_USEC
 from synod.sim.agent import Agent
 from synod.sim.world import World
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 
 
-def pair() -> World:
+def pair(lease: int = LEASE_USEC) -> World:
     """Two nodes, of which a leads: nobody else can say that it hears b."""
-    world = cluster(nodes="ab")
+    world = World(0, "ab", ())
+    world["b"].leases = (lease,)
+    world.form()
     world.run(3 * SEC)
     assert world.leader() is world["a"]
     return world
@@ -54,10 +57,11 @@ def test_a_silent_node_that_nobody_vouches_for_is_lost_at_once() -> None:
     assert is_missed(world)
 
 
-def test_a_node_that_answers_datagrams_has_a_leases_time_to_come_back() -> None:
-    world = pair()
+@pytest.mark.parametrize("lease", [LEASE_USEC, 2 * LEASE_USEC])
+def test_a_node_that_answers_datagrams_has_a_leases_time_to_come_back(lease: int) -> None:
+    world = pair(lease)
     fall_silent(world, datagrams=True)
-    world.run(LEASE_USEC - 100 * MSEC)
+    world.run(lease - 100 * MSEC)
     assert not is_missed(world)
     world.run(300 * MSEC)
     assert is_missed(world), "a node that can be told nothing is of no use"

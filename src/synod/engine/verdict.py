@@ -373,7 +373,7 @@ class Judge:
             return Verdict(Prospect.WAITING, f"{unit} is starting")
         if not failed:
             text = f"{unit} is {'done' if row.is_done else 'down'}; start it with: systemctl start {unit}"
-            return Verdict(Prospect.WAITING, text, stalled=NO_UNIT if row.is_done else unit)
+            return Verdict(Prospect.WAITING, text, stalled=unit)
         since = known[1] if known is not None and known[0] == row.revision else self._desk.now
         self._failed[unit] = (row.revision, since)
         prospect = Prospect.HOPELESS if since + FAILURE_USEC <= self._desk.now else Prospect.WAITING
