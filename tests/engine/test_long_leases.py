@@ -36,8 +36,9 @@ def cut_off(world: World) -> None:
         world.network.cut(B, NodeName(other))
 
 
-def lengths(world: World) -> list[int]:
-    return [node_of(world, name).lease.timing.lease for name in "abc"]
+def lengths(world: World) -> tuple[int, int]:
+    """Return what b counts on, and what the others wait for."""
+    return node_of(world, "b").lease.timing.lease, node_of(world, "a").state.nodes[B].lease_usec
 
 
 def test_a_pid_1_that_stands_still_for_long_keeps_its_node() -> None:
@@ -69,19 +70,20 @@ def test_the_others_wait_for_its_fuse_and_say_so(*, is_lowered: bool, has_new_le
     for name in "ac" if has_new_leader else "":
         world[name].kill_agent()
     world.run(LONG - SEC)
-    assert (world["b"].boots, world["b"].services.show(u("db")).is_populated) == (1, True)
+    assert world["b"].services.show(u("db")).is_populated != is_lowered
+    assert world["c"].services.runs(u("db")) == 0
     world.run_until(lambda: where(world, "db") == "c", "c takes over")
     assert bound["slowest"] == "b"
     assert has_new_leader or world.clock.now - began <= bound["lease_usec"] < LONG + 3 * SEC
 
 
-def test_a_shorter_one_counts_from_the_next_boot() -> None:
+def test_a_shorter_one_counts_for_the_others_from_the_next_boot() -> None:
     world = running()
     configure(world, 8 * SEC)
-    assert lengths(world) == [5 * SEC, LONG, 5 * SEC]
+    assert lengths(world) == (8 * SEC, LONG)
     world["b"].reset()
     world.run(15 * SEC)
-    assert lengths(world) == [5 * SEC, 8 * SEC, 5 * SEC]
+    assert lengths(world) == (8 * SEC, 8 * SEC)
 
 
 def test_what_an_earlier_incarnation_has_asked_for_does_not_count() -> None:
@@ -95,7 +97,7 @@ def test_it_does_not_count_before_the_log_has_it() -> None:
     world = running()
     cut_off(world)
     configure(world, 3 * LONG)
-    assert lengths(world)[1] <= LONG
+    assert lengths(world)[0] <= LONG
     assert world["b"].fuse_left < LONG - 4 * SEC + 100 * MSEC
 
 

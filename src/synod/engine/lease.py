@@ -82,6 +82,7 @@ class Lease:
         self._desk = desk
         self._confirm = confirm
         self.usual: Final = timing
+        self._asked_for: Final = replace(timing, lease=timing.asked)
         self.leader: NodeName | None = None
         self._nonce = 0
         self._base: Usec | None = None
@@ -103,9 +104,11 @@ class Lease:
 
     @property
     def timing(self) -> LeaseTiming:
-        """That of this node; what an earlier incarnation has asked for nobody waits for."""
+        """That of this node: what it asks for, as far as the log has that of this incarnation."""
         row = self._desk.state.nodes.get(self._desk.me)
-        return self.usual.of(row if row is not None and row.boot == self._desk.boot else None)
+        if row is None or row.boot != self._desk.boot:
+            return self.usual
+        return self._asked_for if self._asked_for.lease <= row.lease_usec else self.usual.of(row)
 
     @property
     def fused(self) -> Usec | None:

@@ -130,7 +130,7 @@ class GrantChecker(Checker):
             return
         lease = machine.agent.node.lease
         age = lease.age_at(machine.clock.now)
-        if age is not None and age < lease.timing.lease:
+        if age is not None and age < lease.usual.of(row).lease:
             raise ViolationError(f"I2 lease: {command.node} is fenced {age} us into its lease")
 
     def _follow(self, command: Command) -> None:
@@ -163,7 +163,7 @@ class GrantChecker(Checker):
         age = lease.age_at(machine.clock.now) if lease is not None else None
         if lease is not None and age is not None:
             left = machine.fuse_left
-            if left > max(0, lease.timing.lease - age):  # 0: it is over, and the reset has begun
+            if left > max(0, lease.usual.of(row).lease - age):  # 0: it is over, and the reset has begun
                 raise ViolationError(
                     f"I2 fuse: {left} us are left of it on {machine.name} after {age} us of the lease, "
                     f"when {occasion}"
