@@ -46,7 +46,7 @@ def main() -> int:
                 lab.exec(node, ("systemctl", "restart", "synod.service"))
             form(lab)
             with busy(options.load):
-                figures = {"load": options.load} | _play_all(Stage(lab, options.units))
+                figures = {"load": options.load} | _play_all(Stage(lab, options.units, options.load))
             _keep_journals(lab, options.output)
     except SynodError as error:
         print(f"faults-crowd: {error}", file=sys.stderr)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from faults_crowd.judge import complaints
-from faults_crowd.stage import GROUP, LIMIT_SEC, NODES, Stage
+from faults_crowd.stage import GROUP, NODES, Stage
 from synod.base.errors import SynodError
 from synod.lab.process import wait_until
 
@@ -67,7 +67,7 @@ def play(stage: Stage, event: Event) -> tuple[float, list[str]]:
 
     try:
         event.deed()
-        wait_until(is_over, timeout=LIMIT_SEC, poll=0.5)
+        wait_until(is_over, timeout=stage.patience_sec, poll=0.5)
         stage.probe([node for node in nodes if node != event.emptied])
     except (SynodError, OSError) as error:
         wrong.append(str(error))
