@@ -61,8 +61,10 @@ def test_the_lease_and_the_leader_s_election() -> None:
 
 
 def test_a_short_lease_waits_for_the_election() -> None:
-    short = LeaseTiming(lease=Usec(SEC // 2))
-    (bound,) = bounds(state_of(UnitSpec(unit=ONE)), TIMING, short, (A, B, C))
+    short, state = LeaseTiming(lease=Usec(SEC // 2)), state_of(UnitSpec(unit=ONE))
+    for node in state.nodes.values():
+        node.lease_usec = short.lease
+    (bound,) = bounds(state, TIMING, short, (A, B, C))
     assert bound.worst_of_leader == 2 * TIMING.election_max + COMMIT_USEC
 
 
