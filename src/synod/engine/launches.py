@@ -2,7 +2,7 @@
 """``synodctl start --wait``: of what runs everywhere it is over when each node has said how it went.
 
 An instance that is inactive again without a deed (``deeds``) may have lacked something there, or have ended
-while no agent looked: the outcome is unknown, not a failure.
+while no agent looked: the outcome is unknown, not a failure. The start of what requires it does fail.
 """
 
 from synod.base.exits import ExitStatus
