@@ -63,7 +63,7 @@ class HardState:
     """Who got this node's vote in ``term``; never changes within a term."""
 
     commit: Index = _NO_INDEX
-    """This node's entries up to here are committed. A hint, written along with other things: may lag."""
+    """This node's entries up to here are committed. May lag, but not behind the end of a pair."""
 
     horizon: Index = _NO_INDEX
     """The cluster has committed up to here, as a leader said; a node whose log ends before it must not

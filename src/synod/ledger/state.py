@@ -229,6 +229,11 @@ class State:
     def _is_vote_unsaved(self) -> bool:
         return (self.term, self.vote) != (self._written.term, self._written.vote)
 
+    @property
+    def _is_end_of_pair_unsaved(self) -> bool:
+        """Whether, started again from what is written, this node would wait for a pair that has no say."""
+        return electorates(self.views.open_after(self._written.commit)) != self.electorates
+
     def send(self, peer: NodeName, message: Message, *, can_wait: bool = False) -> None:
         """Send now, or as soon as the present term and vote are durable."""
         effect = Send(peer=peer, message=message, can_wait=can_wait)
@@ -244,11 +249,12 @@ class State:
     def flush(self) -> None:
         """Hand over what has to be written, ahead of the other effects so that the disk starts first.
 
-        Commit index and horizon are written along, never on their own account: the horizon must be durable
-        no later than the entries that came with it, and that is all.
+        Commit index and horizon are written along: the horizon must be durable no later than the entries
+        that came with it. Only the end of a pair is worth a write of its own.
         """
         is_vote_unsaved = self._is_vote_unsaved
-        if not is_vote_unsaved and not self.log.has_unsaved and self._unsaved_snapshot is None:
+        if not (is_vote_unsaved or self.log.has_unsaved or self._unsaved_snapshot is not None
+                or self._is_end_of_pair_unsaved):
             return
         self._seq += 1
         if is_vote_unsaved:

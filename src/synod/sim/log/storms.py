@@ -10,12 +10,15 @@ from typing import Final
 
 from synod.base.ids import Index
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.ledger.events import ChangeMembership
+from synod.ledger.membership import Operation as Change
 from synod.sim.clock import Dice
 from synod.sim.history import Operation
 from synod.sim.linearizability import UndecidedError, check
 from synod.sim.log import repairs
 from synod.sim.log.clients import KEYS
 from synod.sim.log.deeds import BAG, Deed, do, set_weather
+from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
 from synod.sim.registers import specify
 from synod.sim.schedules import choose, name_storm
@@ -77,6 +80,7 @@ def play(storm: Storm) -> SeededWorld:
             do(world, deed)
         _calm(world)
         _agree(world)
+        _thin_out(world)
         _explain(world)
     except (AssertionError, UndecidedError) as error:
         again = name_storm("synod.sim.log", world.seed, storm.kept)
@@ -111,12 +115,16 @@ def _is_working(world: SeededWorld) -> bool:
     return req in world.places[leader.name].clients.replica.answers
 
 
+def _leader(world: SeededWorld) -> Host:
+    leaders = world.leaders()
+    assert leaders, "liveness: nobody leads any more"
+    return leaders[0]
+
+
 def _agree(world: SeededWorld) -> None:
     """Require that all members hold the same, and read it."""
     world.run(500 * USEC_PER_MSEC)
-    leader = next(iter(world.leaders()), None)
-    assert leader is not None, "liveness: nobody leads any more"
-    committed = Index(len(world.judge.committed))
+    leader, committed = _leader(world), Index(len(world.judge.committed))
     for name in leader.raft.voters + leader.raft.learners:
         member = world.hosts[name]
         assert member.raft.commit_index == leader.raft.commit_index == committed, (
@@ -125,6 +133,27 @@ def _agree(world: SeededWorld) -> None:
         for key in KEYS:
             world.read(member, key)
     world.run(50 * USEC_PER_MSEC)
+
+
+def _thin_out(world: SeededWorld) -> None:
+    """Require that any majority of the voters is enough, also when a change of them was the last entry."""
+    leader, dice = _leader(world), world.dice
+    member = dice.pick(leader.raft.voters + leader.raft.learners)
+    operation = Change.DEMOTE if member in leader.raft.voters else Change.PROMOTE
+    world.feed(leader, ChangeMembership(operation=operation, node=member))
+    world.run(200 * USEC_PER_MSEC)
+    voters = list(leader.raft.voters)
+    for _ in range((len(voters) - 1) // 2):
+        voters.remove(dice.pick(voters))
+    for host in world.hosts.values():
+        world.lose_power(host)
+    for name in voters:
+        world.start(world.hosts[name])
+    for _ in range(_PATIENCE):
+        world.run(50 * USEC_PER_MSEC)
+        if _is_working(world):
+            return
+    raise AssertionError(f"liveness: {', '.join(voters)} are a majority, and commit nothing")
 
 
 def _explain(world: SeededWorld) -> None:
