@@ -295,8 +295,8 @@ class Barriers:
                 continue  # it is down, or waits at its closed gate
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
                 continue
-            if not desk.seen(name).is_gone or desk.is_being_started(name):
-                self.paused[name] = message.unit
+            is_seen = not desk.seen(name).is_gone or desk.is_being_started(name)
+            (self.paused if is_seen else self.felling.unseen)[name] = message.unit
             if self._may_stop(name):
                 served.jobs[desk.stop(name)] = None
         desk.touch([message.unit])

@@ -71,6 +71,8 @@ class Everywhere:
             is_open = False
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
         if self._desk.is_settled and not seen.is_unclear:
+            if (cause := self._barriers.felling.has_hit(unit)) is not None:
+                self._barriers.paused[unit] = cause
             self._uphold(unit)
             may_start = is_open and self._judge.may_start(unit)
             if is_stopped and not is_going and seen.is_up and not self._desk.is_own_stop(unit):

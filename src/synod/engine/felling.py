@@ -24,6 +24,8 @@ class Felling:
         self._jobs: dict[int, UnitName] = {}
         self._begun: dict[UnitName, Usec] = {}
         self._ended: dict[UnitName, Usec] = {}
+        self.unseen: Final[dict[UnitName, UnitName]] = {}
+        """Units that are stopped in case somebody's start has not shown yet, and with which provider."""
 
     def stop(self, provider: UnitName, target: UnitName) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
@@ -35,6 +37,16 @@ class Felling:
         """Note that a job ended, whoever asked for it."""
         if job in self._jobs:
             self._ended[self._jobs.pop(job)] = self._desk.now
+
+    def has_hit(self, unit: UnitName) -> UnitName | None:
+        """Return, once, the provider with which a run goes down that has shown only after its stop began."""
+        if unit not in self.unseen:
+            return None
+        is_stopping = self._desk.is_own_stop(unit)
+        if is_stopping and self._desk.seen(unit).is_down:
+            return None
+        provider = self.unseen.pop(unit)
+        return provider if is_stopping else None
 
     def may_tell(self, providers: Iterable[UnitName], since: Usec) -> bool:
         """Whether news may still come of what a stop has done that was not over before ``since``."""

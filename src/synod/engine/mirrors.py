@@ -148,14 +148,16 @@ class Mirrors:
         """Stop the bound target of a provider that is down, and what is bound.
 
         Behind a mirror that has to stay, the target comes up with every start of such a unit. Its stop would
-        cancel that start, which is safe at its gate and asks for the provider there.
+        cancel that start, which is safe at its gate and asks for the provider there. The same holds of a
+        provider that is back.
         """
         bound = [name for name in users if self._binds(name, provider)]
         if provider in self._fallen:  # its end is dealt with: what can do without it may be back
             bound = [name for name in bound if provider in self._desk.specs[name].binds_to]
-        is_kept = not is_behind and any(map(self._is_alive, self._staying(provider, users)))
+        is_kept = is_behind or any(map(self._is_alive, self._staying(provider, users)))
         if is_kept and all(map(self._is_shut_out, bound)):
             self._memos.leave(bound_of(provider), BLANK)
+            self._desk.touch([provider] if is_behind else [])
             return
         for name in bound:
             if not self._desk.seen(name).is_gone:
@@ -163,7 +165,15 @@ class Mirrors:
                 # Not by the target alone: it carries no job to what could run without the provider, and an
                 # agent that is started anew could not tell from it whose stop this was.
                 self._desk.stop(name)
+            elif self._may_fall_unseen(name, provider):
+                self._barriers.felling.unseen[name] = provider
+                self._desk.stop(name)
         self._run("stop", provider, bound_of(provider))
+
+    def _may_fall_unseen(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether the target's stop may end somebody's start of an instance, of which nothing tells."""
+        spec = self._desk.specs[unit]
+        return provider in spec.binds_to and not spec.is_exclusive and not self._is_shut_out(unit)
 
     def _is_shut_out(self, unit: UnitName) -> bool:
         """Whether a unit is down, or waits at its closed gate."""
