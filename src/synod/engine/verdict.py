@@ -351,7 +351,7 @@ class Judge:
         if nodes:
             return Verdict(Prospect.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:
-            return Verdict(Prospect.WAITING, f"nobody has asked for {unit} yet")
+            return self._unasked(row)
         if row.spec is not None and not row.spec.is_exclusive:
             return self._everywhere(row, row.spec)
         refusals, home = self.places.refusals(unit), awaited(self._desk.state, row)
@@ -362,6 +362,14 @@ class Judge:
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
             return Verdict(Prospect.HOPELESS, f"no node may run {unit} ({reasons})")
         return Verdict(Prospect.WAITING, f"{unit} is being placed")
+
+    def _unasked(self, row: Row) -> Verdict:
+        """Say what becomes of a unit without a wish; an instance may have run, and a gate have found it."""
+        unit = row.unit
+        if self._desk.is_exclusive(unit) or row.is_seen_alive or self._readiness.under_way(unit):
+            return Verdict(Prospect.WAITING, f"nobody has asked for {unit} yet")
+        text = f"{unit} is down, and nobody has asked for it; start it with: systemctl start {unit}"
+        return Verdict(Prospect.WAITING, text, stalled=unit)
 
     def _everywhere(self, row: Row, spec: UnitSpec) -> Verdict:
         """Say what becomes of a unit that needs no grant, and is up nowhere."""
