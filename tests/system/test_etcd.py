@@ -18,6 +18,8 @@ pytestmark = pytest.mark.system
 
 STARTS_SEC = 1.0
 """What the start itself adds to the bound that synodctl prints, on a shared machine."""
+LONG_SEC = 12
+"""A LeaseSec= that is well beyond any takeover with the usual one."""
 DB = """[Unit]
 Description=Database
 [X-Synod]
@@ -176,3 +178,19 @@ def test_the_log_moves_both_ways_and_nothing_else_does(trio: Cluster) -> None:
         assert [copies(trio.lab, unit)[-1].run for unit in ("db", "web")] == before
     trio.ok("node3", "synodctl", "stop", "--wait", "db.service")
     assert trio.active("db.service") == []
+
+
+def test_the_others_wait_for_a_longer_lease(trio: Cluster) -> None:
+    """Last of all: it stays in the log until these nodes boot."""
+    for node in NODES[:2]:
+        trio.lab.write(node, "/run/synod/synod.conf.d/lease.conf", f"[Cluster]\nLeaseSec={LONG_SEC}\n")
+        trio.ok(node, "systemctl", "restart", "synod.service")
+        trio.settle()
+    trio.ok("node3", "synodctl", "start", "--wait", "db.service")
+    victim = holder(trio)
+    (bound,) = (row for row in trio.ask("node3", "bounds")[1] if row["unit"] == "db.service")
+    since = time.time()
+    trio.lab.kill(victim)
+    trio.wait(lambda: copies(trio.lab, "db")[-1].node != victim, "db runs elsewhere", timeout=3 * LONG_SEC)
+    took = copies(trio.lab, "db")[-1].since - since
+    assert LONG_SEC - 1 < took <= bound["lease_of_leader_usec"] / 1e6 + STARTS_SEC, trio.autopsy()
