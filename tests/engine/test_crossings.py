@@ -4,6 +4,9 @@
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
+from synod.base.ids import NodeName
+from synod.engine.requests import Drain
+from synod.model.unit import bound_of
 from synod.sim.world import Call, World
 
 STEP = 100
@@ -87,3 +90,82 @@ def test_an_end_that_was_missed_cancels_no_start_at_its_gate() -> None:
     assert systemctl(world, "c", "start", "web").answer == "done"
     world.run(3 * SEC)
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
+
+
+@pytest.mark.parametrize("restart_usec", [None, 4 * SEC])
+def test_a_start_waits_for_an_instance_that_ends_meanwhile_only_if_that_returns(restart_usec: int) -> None:
+    """The gate had found it up, so the log has no wish for it."""
+    web = on("web", "c", requires="db", after="db", instances=None)
+    world = cluster(on("db", "b", instances=None), web)
+    behave(world, "db", restart_usec=restart_usec)
+    behave(world, "web", stop_usec=SEC)
+    for node, name in ("b", "db"), ("c", "web"):
+        systemctl(world, node, "start", name)
+    world.run(SEC)
+    call = world.systemctl("c", "restart", u("web"))
+    world.run(300 * MSEC)
+    end_db(world, "crash")
+    assert world.wait(call, 6 * SEC).answer == ("done" if restart_usec else "dependency")
+
+
+def waiting(
+    key: str, instances: int | None, *, has_company: bool, by: str = "requires"
+) -> tuple[World, Call]:
+    """Return a start of web that has found db up and waits for a slow unit; beside it one runs already."""
+    keys = {key: "db"} | {by: f"slow {'db' * (by == key)}"}
+    web = on("web", "c", after="db slow", instances=instances, **keys)
+    app = on("app", "c", after="db", instances=None, **{key: "db"})
+    world = cluster(on("db", "a", "b", prefer="name=b:1000"), on("slow", "a"), web, app)
+    behave(world, "slow", start_usec=5 * SEC)
+    systemctl(world, "b", "start", "db")
+    if has_company:
+        systemctl(world, "c", "start", "app")
+    call = world.systemctl("c", "start", u("web"))
+    world.run(2 * SEC)
+    return world, call
+
+
+@pytest.mark.parametrize("has_company", [False, True])
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_start_that_waits_outlasts_a_restart(instances: int, key: str, *, has_company: bool) -> None:
+    world, call = waiting(key, instances, has_company=has_company)
+    assert systemctl(world, "b", "restart", "db").status == 0
+    assert world.wait(call).answer == "done"
+    world.run(3 * SEC)
+    runs = [world["c"].services.runs(u(name)) for name in ("web", "app")]
+    assert (where(world, "web"), runs) == ("c", [1, 2 * has_company])
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_a_start_that_waits_outlasts_a_move(key: str) -> None:
+    world, call = waiting(key, None, has_company=False)
+    world.synodctl("a", Drain(node=NodeName("b"), is_drained=True))
+    assert (world.wait(call).answer, where(world, "db"), where(world, "web")) == ("done", "a", "c")
+
+
+@pytest.mark.parametrize("key", ["requires", "binds_to"])
+def test_a_start_that_waits_ends_with_a_stop(key: str) -> None:
+    world, call = waiting(key, None, has_company=False)
+    assert systemctl(world, "b", "stop", "db").status == 0
+    # Which of the two depends on whether the barrier or the log's entry comes first.
+    assert world.wait(call, SEC).answer in ("canceled", "dependency")
+
+
+@pytest.mark.parametrize("failures", [0, 100])
+@pytest.mark.parametrize("instances", [1, None])
+def test_a_bound_start_that_waits_outlasts_a_crash_that_is_mended(instances: int, failures: int) -> None:
+    world, call = waiting("binds_to", instances, has_company=False)
+    behave(world, "db", failures=failures)
+    end_db(world, "crash")
+    assert world.wait(call).answer == ("dependency" if failures else "done")
+    world.run(3 * SEC)
+    assert world["c"].services.show(bound_of(u("db"))).is_up == (not failures)
+    assert world["c"].services.runs(u("web")) == (not failures)
+
+
+def test_one_that_waits_behind_its_gate_is_not_told_that_it_went_well() -> None:
+    world, call = waiting("binds_to", None, has_company=False, by="wants")
+    behave(world, "db", failures=100)
+    end_db(world, "crash")
+    assert world.wait(call).answer == "canceled"

@@ -284,15 +284,17 @@ class Barriers:
         served = self._served[key] = _Served(
             peer, self._boot(peer), message.barrier, message.unit, desk.now, later, message.is_restart
         )
+        fallen, is_back_soon = falling(desk, message.unit), desk.row(message.unit).is_wanted
+        is_spared = (message.is_restart or is_back_soon) and self.felling.would_cancel(message.unit, fallen)
         # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
-        for target in map(desk.seen, (bound_of(message.unit), mirror_of(message.unit))):
+        for target in map(desk.seen, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))):
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[self.felling.stop(message.unit, target.unit)] = None
-        for name in falling(self._desk, message.unit):
-            if desk.seen(name).is_still and not desk.may_be_starting(name) and name not in desk.passed:
-                continue  # it is down, or waits at its closed gate
+        for name in fallen:
+            if self.felling.is_shut_out(name):
+                continue
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
                 continue
             is_seen = not desk.seen(name).is_gone or desk.is_being_started(name)

@@ -24,6 +24,8 @@ class Felling:
         self._jobs: dict[int, UnitName] = {}
         self._begun: dict[UnitName, Usec] = {}
         self._ended: dict[UnitName, Usec] = {}
+        self.gated: Final[dict[UnitName, int]] = {}
+        """Units whose gates wait for an answer, with how many."""
         self.unseen: Final[dict[UnitName, UnitName]] = {}
         """Units that are stopped in case somebody's start has not shown yet, and with which provider."""
 
@@ -37,6 +39,21 @@ class Felling:
         """Note that a job ended, whoever asked for it."""
         if job in self._jobs:
             self._ended[self._jobs.pop(job)] = self._desk.now
+
+    def is_shut_out(self, unit: UnitName) -> bool:
+        """Whether a unit is down, or waits at its closed gate."""
+        desk = self._desk
+        return desk.seen(unit).is_still and not desk.may_be_starting(unit) and unit not in desk.passed
+
+    def would_cancel(self, provider: UnitName, units: Iterable[UnitName]) -> bool:
+        """Whether the start of one of these would end with the provider's targets, though its gate holds it.
+
+        One whose gate was open at the time does not count: it would be skipped, and told that it went well.
+        """
+        desk = self._desk
+        waiting = (name for name in units if name in self.gated and self.is_shut_out(name))
+        specs = (desk.specs[name] for name in waiting if name in desk.specs)
+        return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 
     def has_hit(self, unit: UnitName) -> UnitName | None:
         """Return, once, the provider with which a run goes down that has shown only after its stop began."""

@@ -46,6 +46,8 @@ class Lobby:
             self._refused.pop(one.unit, None)
             self._mirrors.awaited[one.unit] = self._mirrors.awaited.get(one.unit, 0) + 1
             self._desk.touch([one.unit])
+        elif isinstance(one.request, Place):
+            self._mirrors.gated[one.unit] = self._mirrors.gated.get(one.unit, 0) + 1
 
     def show(self, one: Waiting, text: str) -> None:
         """Say what a client waits for, unless it was told something a moment ago."""
@@ -100,10 +102,13 @@ class Lobby:
 
     def _forget(self, one: Waiting) -> None:
         self._resumption.forget(one)
-        if self.waiting.pop(one.client, None) is not None and isinstance(one.request, Want):
-            self._mirrors.awaited[one.unit] -= 1
-            if not self._mirrors.awaited[one.unit]:
-                del self._mirrors.awaited[one.unit]
+        if self.waiting.pop(one.client, None) is None or not isinstance(one.request, Place | Want):
+            return
+        counts = self._mirrors.awaited if isinstance(one.request, Want) else self._mirrors.gated
+        counts[one.unit] -= 1
+        if not counts[one.unit]:
+            del counts[one.unit]
+        if isinstance(one.request, Want):
             self._desk.touch([one.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:

@@ -45,6 +45,7 @@ class Mirrors:
         """Providers whose bound targets have gone down with them; and the users seen to be down since."""
         self.awaited: dict[UnitName, int] = {}
         """Providers that an await waits for, with how many."""
+        self.gated: Final = barriers.felling.gated
 
     @property
     def deadline(self) -> Usec | None:
@@ -147,38 +148,44 @@ class Mirrors:
     def _unbind(self, provider: UnitName, users: list[UnitName], *, is_behind: bool) -> None:
         """Stop the bound target of a provider that is down, and what is bound.
 
-        Behind a mirror that has to stay, the target comes up with every start of such a unit. Its stop would
-        cancel that start, which is safe at its gate and asks for the provider there. The same holds of a
-        provider that is back.
+        Its stop would cancel a start that is safe at its gate. So with nothing running behind it, it stays
+        for such a start; for a provider that is back; and behind a mirror that has to stay, where it comes
+        up with every start, whose gate asks for the provider.
         """
         bound = [name for name in users if self._binds(name, provider)]
         if provider in self._fallen:  # its end is dealt with: what can do without it may be back
             bound = [name for name in bound if provider in self._desk.specs[name].binds_to]
-        is_kept = is_behind or any(map(self._is_alive, self._staying(provider, users)))
-        if is_kept and all(map(self._is_shut_out, bound)):
+        felling = self._barriers.felling
+        is_awaited = felling.would_cancel(provider, bound)
+        is_kept = is_behind or is_awaited or any(map(self._is_alive, self._staying(provider, users)))
+        exposed = [name for name in bound if not felling.is_shut_out(name)]
+        if is_kept and not exposed:
             self._memos.leave(bound_of(provider), BLANK)
             self._desk.touch([provider] if is_behind else [])
-            return
-        for name in bound:
-            if not self._desk.seen(name).is_gone:
-                self._barriers.paused[name] = provider
-                # Not by the target alone: it carries no job to what could run without the provider, and an
-                # agent that is started anew could not tell from it whose stop this was.
-                self._desk.stop(name)
-            elif self._may_fall_unseen(name, provider):
-                self._barriers.felling.unseen[name] = provider
-                self._desk.stop(name)
-        self._run("stop", provider, bound_of(provider))
+        elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
+            for name in exposed:
+                if not self._desk.is_being_stopped(name):
+                    self._take_along(name, provider)
+        else:
+            # Not by the target alone: it carries no job to what could run without the provider, and an agent
+            # that is started anew could not tell from it whose stop this was.
+            for name in bound:
+                self._take_along(name, provider)
+            self._run("stop", provider, bound_of(provider))
 
-    def _may_fall_unseen(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether the target's stop may end somebody's start of an instance, of which nothing tells."""
-        spec = self._desk.specs[unit]
-        return provider in spec.binds_to and not spec.is_exclusive and not self._is_shut_out(unit)
+    def _will_go(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a unit will soon be down behind a closed gate, without a stop of the bound target."""
+        return provider in self._desk.specs[unit].binds_to and unit not in self._desk.defiant
 
-    def _is_shut_out(self, unit: UnitName) -> bool:
-        """Whether a unit is down, or waits at its closed gate."""
-        desk = self._desk
-        return desk.seen(unit).is_still and not desk.may_be_starting(unit) and unit not in desk.passed
+    def _take_along(self, unit: UnitName, provider: UnitName) -> None:
+        """Stop a unit until the provider is back; at an open gate an instance may have started unseen."""
+        desk, felling, spec = self._desk, self._barriers.felling, self._desk.specs[unit]
+        if not desk.seen(unit).is_gone:
+            self._barriers.paused[unit] = provider
+            desk.stop(unit)
+        elif provider in spec.binds_to and not spec.is_exclusive and not felling.is_shut_out(unit):
+            felling.unseen[unit] = provider
+            desk.stop(unit)
 
     def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop again what ran on after it was to go down with the provider; not what was started anew."""
