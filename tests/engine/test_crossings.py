@@ -169,3 +169,15 @@ def test_one_that_waits_behind_its_gate_is_not_told_that_it_went_well() -> None:
     behave(world, "db", failures=100)
     end_db(world, "crash")
     assert world.wait(call).answer == "canceled"
+
+
+def test_the_stop_of_a_provider_that_nobody_wants_cancels_it_at_once() -> None:
+    web = on("web", "c", requires="db slow", after="db slow", instances=None)
+    world = cluster(on("db", "b", instances=None), on("slow", "a"), web)
+    behave(world, "slow", start_usec=5 * SEC)
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    call = world.systemctl("c", "start", u("web"))
+    world.run(2 * SEC)
+    systemctl(world, "b", "stop", "db")
+    assert call.answer == "canceled"
