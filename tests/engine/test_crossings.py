@@ -80,6 +80,26 @@ def test_an_instance_that_was_down_stays_down(key: str, how: str) -> None:
         assert (where(world, "db"), world["c"].services.runs(u("web"))) == ("b", 1)
 
 
+@pytest.mark.parametrize(("key", "how"), ENDS)
+@pytest.mark.parametrize("instances", [1, None])
+@pytest.mark.parametrize("is_up", [True, False])
+def test_what_somebody_is_stopping_stays_down(instances: int, key: str, how: str, *, is_up: bool) -> None:
+    """Once, that is: its next run comes back as any other."""
+    world = stopped(key, instances)
+    behave(world, "web", start_usec=SEC, stop_usec=2 * SEC)
+    world.systemctl("c", "start", u("web"))
+    world.run(2 * SEC if is_up else SEC // 2)
+    world.systemctl("c", "stop", u("web"))
+    world.run(SEC)
+    end_db(world, how)
+    world.run(6 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("b", "")
+    systemctl(world, "c", "start", "web")
+    end_db(world, how)
+    world.run(6 * SEC)
+    assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 4)
+
+
 def test_an_end_that_was_missed_cancels_no_start_at_its_gate() -> None:
     world = stopped("binds_to", 1)
     world["c"].stop_agent()

@@ -43,6 +43,8 @@ class Everywhere:
         """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them. And
         those that Upholds= asks for.
         """
+        self._dismissed: dict[UnitName, None] = {}
+        """Instances that are going down by somebody's stop, which came before any of the cluster's."""
         self._shut_out: dict[UnitName, None] = {}
         """Starts before which the gate was closed again, and that have not got to it yet."""
         self._held: dict[UnitName, UnitName | None] = {}
@@ -71,8 +73,7 @@ class Everywhere:
             is_open = False
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
         if self._desk.is_settled and not seen.is_unclear:
-            if (cause := self._barriers.felling.has_hit(unit)) is not None:
-                self._barriers.paused[unit] = cause
+            self._mend_pause(unit, seen)
             self._uphold(unit)
             may_start = is_open and self._judge.may_start(unit)
             if is_stopped and not is_going and seen.is_up and not self._desk.is_own_stop(unit):
@@ -83,6 +84,18 @@ class Everywhere:
             is_owed = unit in self.owed or unit in self._shut_out  # then it was skipped at its gate
             self.deeds.look(unit, is_heeded=self.has_seen_to(unit) and not (is_owed and seen.was_skipped))
         self._remember(unit)
+
+    def _mend_pause(self, unit: UnitName, seen: LocalUnit) -> None:
+        """Have an instance come back with a provider if that has ended its run, and only then."""
+        if (cause := self._barriers.felling.has_hit(unit)) is not None:
+            self._barriers.paused[unit] = cause
+        is_ours = self._desk.is_own_stop(unit)
+        if seen.job == "stop" and not is_ours and not self._judge.is_stopped_by_a_dependency(unit):
+            self._dismissed[unit] = None
+        if unit in self._dismissed and (seen.job == "stop" or (seen.is_down and not seen.job)):
+            self._barriers.paused.pop(unit, None)
+        if seen.job != "stop":
+            self._dismissed.pop(unit, None)
 
     def _may_be_here(self, unit: UnitName) -> bool:
         spec, here = self._desk.spec(unit), self._desk.state.nodes.get(self._desk.me)
