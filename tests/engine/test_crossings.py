@@ -5,6 +5,7 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 from synod.base.ids import NodeName
+from synod.engine.desk import Desk
 from synod.engine.requests import Drain
 from synod.model.unit import bound_of
 from synod.sim.world import Call, World
@@ -201,3 +202,13 @@ def test_the_stop_of_a_provider_that_nobody_wants_cancels_it_at_once() -> None:
     world.run(2 * SEC)
     systemctl(world, "b", "stop", "db")
     assert call.answer == "canceled"
+
+
+def test_what_has_left_a_process_behind_is_stopped_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, call = waiting("binds_to", 1, has_company=True)
+    behave(world, "app", linger_usec=2 * SEC)
+    behave(world, "db", start_usec=4 * SEC)
+    stops, stop = [], Desk.stop
+    monkeypatch.setattr(Desk, "stop", lambda desk, unit: stops.append(unit) or stop(desk, unit))
+    end_db(world, "crash")
+    assert (world.wait(call).answer, stops) == ("done", [u("app")])

@@ -163,9 +163,9 @@ class Mirrors:
             self._memos.leave(bound_of(provider), BLANK)
             self._desk.touch([provider] if is_behind else [])
         elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
-            for name in exposed:
-                if not self._desk.is_being_stopped(name):
-                    self._take_along(name, provider)
+            for seen in map(self._desk.seen, exposed):  # this is done at every look: each is stopped once
+                if not (seen.is_down or seen.is_unclear or self._desk.is_being_stopped(seen.unit)):
+                    self._take_along(seen.unit, provider)
         else:
             # Not by the target alone: it carries no job to what could run without the provider, and an agent
             # that is started anew could not tell from it whose stop this was.
