@@ -2,7 +2,8 @@
 """The mirrors on this node: local targets that stand for providers wherever those run (safety section 5).
 
 ``synod-mirror@`` goes down only by a barrier or when nobody here requires it: a crashed provider leaves a
-Requires= dependant running, as on one node. ``synod-bound@`` goes down whenever the provider is not up.
+Requires= dependant running, as on one node. ``synod-bound@`` goes down when the provider is not up.
+Both may stay for a start that waits at its gate: their stop would cancel it.
 What an exclusive unit requires has neither: the gate waits for it, and the barrier stops the unit.
 """
 
