@@ -27,7 +27,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.events import DevicesLoaded, Tick
 from synod.engine.guard import FUSE
-from synod.engine.requests import ConfirmOff, StartUnits, StopUnits
+from synod.engine.requests import ConfirmOff, SayAttribute, StartUnits, StopUnits
 from synod.ledger.entries import ReqId
 from synod.model.command import Desired, NodeState, Wish
 from synod.model.payload import encode_command
@@ -590,6 +590,31 @@ def test_a_hold_gives_up_with_an_alarm() -> None:
     assert call.ended - call.begun >= 60 * SEC
     assert said(world["a"], MessageId.BARRIER_TIMED_OUT, "db")
     assert u("db") in [alarm.unit for _, alarm in state(world).alarms]
+
+
+@pytest.mark.parametrize(("nodes", "is_waited_for"), [("b", False), ("bc", True)])
+def test_a_lost_node_holds_a_stop_up_only_if_an_instance_may_run_there(
+    nodes: str, *, is_waited_for: bool
+) -> None:
+    world = cluster(on("db", "a"), on("web", *nodes, requires="db", after="db", instances=None))
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "web")
+    world["c"].power_cut()
+    call = systemctl(world, "a", "stop", "db")
+    assert (call.ended - call.begun > 5 * SEC) == is_waited_for
+    assert bool(said(world["a"], MessageId.BARRIER_TIMED_OUT, "db")) == is_waited_for
+
+
+def test_a_lost_node_holds_a_stop_up_for_an_instance_that_ran_there_before_it_was_barred() -> None:
+    world = cluster(on("db", "a"), spec("web", where="rack!=r1", requires="db", after="db", instances=None))
+    world.run(3 * SEC)
+    synodctl(world, "a", SayAttribute(node=NodeName("c"), name="rack", value="r2"))
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(SEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    assert synodctl(world, "a", SayAttribute(node=NodeName("c"), name="rack", value="r1")).status == 0
+    systemctl(world, "a", "stop", "db")
+    assert said(world["a"], MessageId.BARRIER_TIMED_OUT, "db")
 
 
 def test_a_stop_that_takes_longer_than_the_hold_s_timeout_is_waited_for() -> None:

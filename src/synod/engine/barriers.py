@@ -18,7 +18,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.desk import EPOCH_NONE, Desk
 from synod.engine.effects import Extend, Reply
-from synod.engine.fall import earlier, falling, is_carried
+from synod.engine.fall import earlier, falling, is_carried, may_have
 from synod.engine.felling import Felling
 from synod.engine.followers import followers, hosts, is_on_its_way_down
 from synod.engine.messages import Barrier, BarrierDone
@@ -182,8 +182,7 @@ class Barriers:
             nodes |= dict.fromkeys(self._readiness.claimants(name))
             nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(own, node))
             if row.spec is not None and not row.spec.is_exclusive:
-                gone = (NodeState.LEFT, NodeState.FENCED)
-                nodes |= dict.fromkeys(node for node in row.reports if state.nodes[node].state not in gone)
+                nodes |= dict.fromkeys(node for node in row.reports if may_have(row, state.nodes[node]))
         if not self._desk.yields(own.unit):  # what is left of the lease is not spent on mere order
             nodes |= dict.fromkeys(hosts(self._desk, self._readiness, own.followers))
         nodes |= {self._desk.me: None}

@@ -4,6 +4,9 @@
 from synod.base.ids import UnitName
 from synod.engine.desk import Desk
 from synod.engine.readiness import Readiness
+from synod.model.adoption import UNHEARD
+from synod.model.command import NodeState
+from synod.model.rows import NodeRow, Row, barred
 
 
 def falling(desk: Desk, unit: UnitName) -> dict[UnitName, int]:
@@ -36,6 +39,16 @@ def ground(desk: Desk, unit: UnitName) -> dict[UnitName, None]:
         ahead += [one for one in below if one not in found]
         found |= dict.fromkeys(below)
     return found
+
+
+def may_have(row: Row, node: NodeRow) -> bool:
+    """Whether a node is to answer for an instance of what runs everywhere.
+
+    One that is lost may have started it unheard, unless its gate there never opens.
+    """
+    if node.state is not NodeState.LOST or row.spec is None or not barred(row.spec, node):
+        return node.state not in (NodeState.LEFT, NodeState.FENCED)
+    return row.observed.get(node.name, UNHEARD) != UNHEARD and not row.has_ended_on(node.name)
 
 
 def is_carried(desk: Desk, readiness: Readiness, unit: UnitName, provider: UnitName) -> bool:
