@@ -82,7 +82,10 @@ def test_a_start_right_after_that_stop_is_made(up: tuple[str, ...], stop_usec: i
     for later_usec in range(MSEC // 2, 8 * MSEC, MSEC):
         world = pair("", *up)
         call = say(world, ("start", stop_usec), ("stop", later_usec), ("start", SEC))
-        if where(world, "web") != "c" or (call.status != 0 and stop_usec < 10 * MSEC):
+        is_lost = where(world, "web") != "c"
+        # As synod-unit(5) says: the unit is up, and the agent has yet to close its gate for the stop.
+        premise(not is_lost or call.ended > call.begun, "the start has to ask at the gate")
+        if is_lost or (call.status != 0 and stop_usec < 10 * MSEC):
             wrong.append(later_usec)
     assert not wrong
 
