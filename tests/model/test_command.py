@@ -29,6 +29,7 @@ from synod.model.command import (
     Join,
     MoveUnit,
     NodeState,
+    NoOp,
     Observation,
     Observe,
     Pause,
@@ -117,6 +118,7 @@ GOLDEN: list[tuple[Command, str]] = [
     (Pause(is_paused=True), "921ac3"),
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
     (GiveUpWaiting(unit=DB, node=A), "931caa64622e73657276696365a161"),
+    (NoOp(), "911d"),
 ]  # fmt: skip
 
 OLDER: list[tuple[Command, str]] = [

@@ -388,6 +388,22 @@ def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cl
 
 
 @ONE_RELEASE
+def test_a_start_counts_after_a_stop_that_its_node_has_missed(cluster: Cluster) -> None:
+    with cluster.units({"solo.service": SOLO}):
+        cluster.elect("node1")
+        cluster.ok("node1", "systemctl", "start", "solo.service")
+        cluster.wait(lambda: cluster.show("solo.service")["desired"] == "started", "node3 has heard of it")
+        isolate(cluster, "node3")
+        cluster.ok("node1", "systemctl", "stop", "solo.service")
+        start = cluster.begin("node3", "systemctl", "start", "solo.service")
+        gate = "synod-gate@solo.service.service"
+        cluster.wait(lambda: "confirm" in cluster.property("node3", gate, "StatusText"), "it waits")
+        cluster.lab.heal()
+        assert cluster.finish(start) == (0, "")
+        assert cluster.active("solo.service") == ["node1"]
+
+
+@ONE_RELEASE
 def test_a_stop_without_quorum_gives_way_to_a_later_word(cluster: Cluster) -> None:
     with cluster.units({"solo.service": SOLO}):
         cluster.ok("node1", "systemctl", "start", "solo.service")

@@ -198,8 +198,9 @@ class Clients:
             one.is_resting = False
             if one.is_early and not self._resumption.is_pending:
                 self._begin(one)
-            if one.wish_at != NEVER:
-                self._wishing.say_when_due(one)
+            self._wishing.look_at(one)
+            if one.client not in self.lobby.waiting:
+                continue
             if self.call_offs.is_called_off(one):
                 self._call_off(one)
             elif one.is_committed and self._desk.is_settled:
@@ -210,6 +211,7 @@ class Clients:
             if one.client in self.lobby.waiting and not one.is_early:
                 self._resumption.note(one)
         self.call_offs.look(self.lobby.waiting)
+        self._wishing.unsaid.look(self.lobby.waiting)
 
     def _call_off(self, one: Waiting) -> None:
         if not self.lobby.has_lost_an_await(one):  # which is nobody's word
@@ -261,12 +263,20 @@ class Clients:
         elif verdict.prospect is Prospect.WAITING:
             self._wait_on(one, verdict.text)
         elif isinstance(one.request, Place):
-            spec, grant = self._desk.spec(one.unit), self._desk.grant(one.unit)
-            if grant is not None and not grant.is_revoked:
-                self.lobby.show(one, f"{verdict.text}; waiting until it may start here as well")
-            elif (spec is not None and spec.is_exclusive) and not self._readiness.exported(one.unit):
-                where = ", ".join(self._readiness.holders(one.unit))
-                self.lobby.end_away(one, f"{one.unit} runs on {where}, not here")
+            self._turn_away(one, verdict.text)
+
+    def _turn_away(self, one: Waiting, text: str) -> None:
+        """Answer the gate of a unit that runs, unless it is to start here too."""
+        spec, grant = self._desk.spec(one.unit), self._desk.grant(one.unit)
+        if grant is not None and not grant.is_revoked:
+            self.lobby.show(one, f"{text}; waiting until it may start here as well")
+        elif spec is None or not spec.is_exclusive or self._readiness.exported(one.unit):
+            return
+        elif self._wishing.unsaid.is_too_early(one, is_confirmed=self._readiness.is_confirmed(one.unit)):
+            self.lobby.show(one, f"{text}, by the last news; waiting for the cluster's log to confirm that")
+        else:
+            where = ", ".join(self._readiness.holders(one.unit))
+            self.lobby.end_away(one, f"{one.unit} runs on {where}, not here")
 
     def _wait_on(self, one: Waiting, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""

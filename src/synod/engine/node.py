@@ -33,7 +33,7 @@ from synod.ledger import events as log_events
 from synod.ledger.core import LogCore
 from synod.ledger.effects import Committed, Install
 from synod.ledger.events import Answered
-from synod.model.command import CloseLog, NodeState, Observe, Plan, Release, Wish
+from synod.model.command import CloseLog, NodeState, NoOp, Observe, Plan, Release, Wish
 from synod.model.image import decode_state, encode_state
 from synod.model.memo import Memo
 from synod.model.payload import decode_command
@@ -352,7 +352,7 @@ class Node:
         command = decode_command(entry.payload)
         change = self.state.apply(command, entry.index)
         self._compaction.applied(command, change)
-        if not isinstance(command, Wish | Plan | Observe | Release):  # those of every start and stop
+        if not isinstance(command, Wish | Plan | Observe | Release | NoOp):  # those of every start and stop
             parts.reporter.compare_again()
         self.desk.touch(change.units)
         for unit in change.units:

@@ -23,6 +23,8 @@ class Waiting:
     """Whether it has asked before this agent knew what the one before it had been asked."""
     is_committed: bool = False
     """Whether the wish is in the log: before that, an old failure is no verdict."""
+    is_saying: bool = False
+    """Whether it is on its way there."""
     is_optional: bool = False
     """Whether a start of the cluster's own has brought an await along that it can do without (Wants=)."""
     shown: str = ""

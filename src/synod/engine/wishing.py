@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The wish behind a client's question (safety rule 6.1): whether the log needs it, and when it is said."""
 
+from typing import Final
+
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.usec import Usec
@@ -12,6 +14,7 @@ from synod.engine.lobby import Lobby
 from synod.engine.proposals import Proposals
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
+from synod.engine.unsaid import Unsaid
 from synod.engine.verdict import Judge
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Wish
@@ -42,6 +45,7 @@ class Wishing:
         self._herald = herald
         self._leftovers = leftovers
         self._lobby = lobby
+        self.unsaid: Final = Unsaid(desk, proposals, self._is_idle, self._caught_up)
 
     def begin(self, one: Waiting) -> None:
         """Say the wish of a client now, or put it off."""
@@ -57,7 +61,13 @@ class Wishing:
         one.is_committed = False
         self._propose(one, [one.unit], Desired.STARTED)
 
-    def say_when_due(self, one: Waiting) -> None:
+    def look_at(self, one: Waiting) -> None:
+        """Say the wish of a client that waits, if it has turned out to be needed."""
+        self.unsaid.check(one)
+        if one.wish_at != NEVER:
+            self._say_when_due(one)
+
+    def _say_when_due(self, one: Waiting) -> None:
         """Say a wish that was put off, if the reason for that is gone or its time is up."""
         if isinstance(one.request, Want):
             is_due = self._desk.is_settled and not self._is_idle(one.unit)  # a gate has said it
@@ -92,14 +102,28 @@ class Wishing:
             one.overrules = self._desk.row(request.unit).revision
             if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
                 return self._propose(one, [request.unit], Desired.STARTED)
-            return self._propose(
-                one, [name for name in spec.pulled_in if self._is_idle(name)], Desired.STARTED
-            )
+            return self._say_if_needed(one, spec.pulled_in)
         known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
         is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
         # What a new agent has replayed so far may be of long ago.
-        is_more_wanted = is_for_all or not self._desk.is_registered or self._is_idle(request.unit)
-        return self._propose(one, [request.unit] if is_more_wanted else [], Desired.STARTED)
+        if is_for_all or not self._desk.is_registered:
+            return self._propose(one, [request.unit], Desired.STARTED)
+        return self._say_if_needed(one, (request.unit,))
+
+    def _say_if_needed(self, one: Waiting, units: tuple[UnitName, ...]) -> None:
+        idle = dict.fromkeys(filter(self._is_idle, units))
+        self.unsaid.enter(one, [name for name in units if name not in idle])
+        if idle or not isinstance(one.request, StartUnits):  # synodctl has the log's word, or none
+            self._propose(one, list(idle), Desired.STARTED)
+
+    def _caught_up(self, one: Waiting, is_needed: bool) -> None:
+        if one.client not in self._lobby.waiting:
+            return
+        if is_needed:
+            one.is_committed = False
+            self.begin(one)
+        elif not one.is_saying:
+            self._note_said(one)
 
     def _is_idle(self, unit: UnitName) -> bool:
         """Whether saying "start" would change anything."""
@@ -121,7 +145,7 @@ class Wishing:
         if not units:
             self._note_said(one)
             return
-        left = dict.fromkeys(units)
+        left, one.is_saying = dict.fromkeys(units), True
         for unit in units:
 
             def settled(change: Change | None, unit: UnitName = unit) -> None:
@@ -145,6 +169,6 @@ class Wishing:
 
     def _note_said(self, one: Waiting) -> None:
         """Note that the log has all of a wish; synodctl without --wait waits for no more."""
-        one.is_committed = True
+        one.is_committed, one.is_saying = True, False
         if isinstance(one.request, StartUnits | StopUnits) and not one.request.is_waiting:
             self._lobby.end(one, ExitStatus.SUCCESS, "")

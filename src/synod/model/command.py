@@ -389,6 +389,11 @@ class SetProperty:
     value: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoOp:
+    """Changes nothing: who sees it applied has applied all that was committed when it was proposed."""
+
+
 Command = (
     Found
     | AddToken
@@ -415,4 +420,5 @@ Command = (
     | Pause
     | SetProperty
     | GiveUpWaiting
+    | NoOp
 )

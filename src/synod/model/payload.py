@@ -23,6 +23,7 @@ from synod.model.command import (
     Interruption,
     Join,
     MoveUnit,
+    NoOp,
     Observation,
     Observe,
     Pause,
@@ -72,6 +73,7 @@ COMMANDS: Final = Codec(
         26: Pause,
         27: SetProperty,
         28: GiveUpWaiting,
+        29: NoOp,
         # Parts of the above.
         64: SpecReport,
         65: UnitSpec,

@@ -33,6 +33,7 @@ from synod.model.command import (
     Join,
     MoveUnit,
     NodeState,
+    NoOp,
     Observe,
     Pause,
     Plan,
@@ -109,7 +110,7 @@ class ClusterState:
         """Apply the entry at ``index``; a refusal changes nothing but the index."""
         change = Change(refusal=_MOVING) if self.successor else self._dispatch(command, index)
         self.applied = index
-        if not change.refusal and not isinstance(command, Observe | Alarm | AddToken):
+        if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | NoOp):
             self.revision = index
         return change
 
@@ -152,7 +153,8 @@ class ClusterState:
             case Fenced():
                 return self._fenced(command, index)
             case ReportDevices():
-                return self._devices(command)
+                self.nodes[command.node].fences = command.targets
+                return Change(nodes=(command.node,))
             case SetAttribute():
                 return self._set_attribute(command)
             case ForgetFailures():
@@ -166,15 +168,14 @@ class ClusterState:
                 return Change(refusal=refusal, units=() if refusal else (command.unit,))
             case Interruption():
                 return self._interrupt(command, index)
-            case SetTicket() | Pause() | SetProperty():
+            case SetTicket() | Pause() | SetProperty() | CloseLog():
                 return Change(units=self._hear(command, index))
-            case CloseLog():
-                self.successor = command.successor
+            case NoOp():
                 return Change()
 
     # Cluster and nodes
 
-    def _hear(self, command: SetTicket | Pause | SetProperty, index: int) -> tuple[UnitName, ...]:
+    def _hear(self, command: SetTicket | Pause | SetProperty | CloseLog, index: int) -> tuple[UnitName, ...]:
         """Take a word about the whole cluster; return the units that it concerns."""
         match command:
             case SetTicket():
@@ -185,6 +186,9 @@ class ClusterState:
             case SetProperty():
                 self.properties[command.name] = command.value
                 return tuple(self.rows)
+            case CloseLog():
+                self.successor = command.successor
+                return ()
 
     def _found(self, command: Found) -> Change:
         if self.cluster_id:
@@ -295,10 +299,6 @@ class ClusterState:
         wishes.make_way(again)
         wishes.settle()
         return [*again, *wishes.touched]
-
-    def _devices(self, command: ReportDevices) -> Change:
-        self.nodes[command.node].fences = command.targets
-        return Change(nodes=(command.node,))
 
     # Specs
 
