@@ -613,6 +613,8 @@ def test_a_lost_node_holds_a_stop_up_for_an_instance_that_ran_there_before_it_wa
     world.run(SEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
     assert synodctl(world, "a", SayAttribute(node=NodeName("c"), name="rack", value="r1")).status == 0
+    world["a"].kill_agent()  # the next one has not heard from c: only the log knows
+    world.run(10 * SEC)
     systemctl(world, "a", "stop", "db")
     assert said(world["a"], MessageId.BARRIER_TIMED_OUT, "db")
 

@@ -75,6 +75,19 @@ def test_an_instance_starts_a_provider_whose_stop_its_node_has_missed(pause: int
     assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "c")
 
 
+def test_it_counts_if_the_stop_and_the_empty_entry_are_heard_in_one_breath() -> None:
+    world = pair()
+    systemctl(world, "b", "start", "web")
+    for name in "ab":
+        world.network.cut_one_way(world[name].name, world["c"].name)
+    systemctl(world, "b", "stop", "web")
+    call = start_on_c(world, "systemctl")
+    world.run(100 * MSEC)
+    assert empty_entries(world) == 1
+    heal(world, SEC)
+    assert (call.status, where(world, "web")) == (0, "b")
+
+
 def test_a_start_that_was_cancelled_meanwhile_does_not_count() -> None:
     world = pair()
     systemctl(world, "b", "start", "web")

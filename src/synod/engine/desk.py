@@ -35,6 +35,8 @@ class Claims:
     """Ends that were reported, with no answer so far."""
     overruled: dict[UnitName, list[tuple[UnitName, int]]] = field(default_factory=dict)
     """Those that somebody has started while the log held them, with the items of Row.held then."""
+    obeyed: dict[UnitName, None] = field(default_factory=dict)
+    """Those that go down for the log's own word, until their stop job has ended."""
 
 
 class Desk:

@@ -151,13 +151,20 @@ class Everywhere:
             self.forget(unit)
             # Also beside somebody's stop job: only of its own does this node hear whether it fails.
             if not seen.is_gone and not (seen.job == "stop" and self._desk.is_stopping):
-                self._asked[self._desk.stop(unit)] = "stop"
-        elif may_start and seen.is_gone:
+                self._stop(unit, is_said=row.desired is Desired.STOPPED and row.revision > handled)
+        elif may_start and seen.is_gone and not self._judge.is_held(unit):
             self._wishes[unit] = row.revision
             self._barriers.paused.pop(unit, None)
             self._asked[self._desk.run("start", unit)] = "start"
+        elif self._desk.is_own_stop(unit):
+            return  # its job may not have shown yet
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._wishes[unit] = row.revision
+
+    def _stop(self, unit: UnitName, *, is_said: bool) -> None:
+        self._asked[self._desk.stop(unit)] = "stop"
+        if is_said:
+            self._desk.claims.obeyed[unit] = None
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
@@ -165,6 +172,8 @@ class Everywhere:
         if lasting := [item for item in overruled.pop(unit, ()) if item in held]:
             overruled[unit] = lasting
         cause = desk.holder(unit)
+        if cause is not None and seen.is_gone and desk.is_being_started(unit):
+            return  # it is news when that start has shown
         is_news, self._held[unit] = self._held.get(unit, cause) is None, cause
         if cause is None or seen.is_gone or seen.job == "stop":
             return
@@ -244,6 +253,8 @@ class Everywhere:
     def job_done(self, job: int, result: str, unit: UnitName) -> None:
         """Note that a job ended, or that PID 1 may never have taken it."""
         asked = self._asked.pop(job, None)
+        if asked == "stop":
+            self._desk.claims.obeyed.pop(unit, None)
         if asked == "start":
             self.deeds.job_done(unit, result)
         has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up

@@ -193,9 +193,14 @@ class Reporter:
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
 
     def _note_stop(self, unit: UnitName) -> None:
-        """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
+        """Tell a stop from a crash; what a shutdown takes along is started again without its provider.
+
+        A stop that the log has asked for is no news to it: what it has held for that may have been started.
+        """
         desk, seen = self._desk, self._desk.seen(unit)
-        if seen.job == "stop" and unit in desk.specs and not (desk.is_exclusive(unit) or desk.is_stopping):
+        if unit in desk.claims.obeyed:
+            self._stopped.pop(unit, None)
+        elif seen.job == "stop" and unit in desk.specs and not (desk.is_exclusive(unit) or desk.is_stopping):
             self._stopped[unit] = None
         elif seen.is_up:
             self._stopped.pop(unit, None)

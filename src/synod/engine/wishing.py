@@ -132,6 +132,8 @@ class Wishing:
             return True
         for name in pulled_in(rows, unit):
             row = rows[name]
+            if (row.desired is Desired.STOPPED or row.held) and self._desk.is_exclusive(unit):
+                return True  # also while instances are up that have yet to carry out that stop
             is_idle = (
                 (not row.is_wanted or row.kept is not None or is_held_up(row, self._desk.state.nodes))
                 if row.spec is None or row.spec.is_exclusive

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Two words of synodctl, the second before the first is carried out: the end is that of slow typing."""
+
+from typing import Final
+
+import pytest
+from scenario import MSEC, SEC, cluster, on, synodctl, systemctl, u, where
+
+from synod.engine.requests import StartUnits, StopUnits
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+
+PACES: Final = [(0, ""), (4 * MSEC, ""), (15 * MSEC, ""), (0, "c"), (60 * MSEC, "c")]
+"""The pause after each word, and who hears them late, and so in one breath."""
+AT_ANY_PACE: Final = pytest.mark.parametrize("pace", PACES, ids=str)
+
+
+def everywhere(name: str, *nodes: str, **keys: object) -> UnitSpec:
+    return on(name, *nodes, instances=None, **keys)
+
+
+def say(world: World, words: str, pace: tuple[int, str] = (SEC, "")) -> tuple[str, str]:
+    """Type commands on a, and return where db and web run in the end."""
+    pause, late = pace
+    world.network.isolate(lambda name: name == late, tuple(world.machines))
+    for verb, name in map(str.split, words.split(", ")):
+        kind = StartUnits if verb == "start" else StopUnits
+        assert synodctl(world, "a", kind(unit=u(name), is_waiting=False)).status == 0
+        world.run(pause)
+    world.network.heal_all()
+    world.run(2 * SEC)
+    return where(world, "db"), where(world, "web")
+
+
+@AT_ANY_PACE
+def test_an_instance_comes_back_whose_stop_has_not_shown_yet(pace: tuple[int, str]) -> None:
+    world = cluster(everywhere("web", "b", "c"))
+    say(world, "start web")
+    assert say(world, "stop web, start web", pace) == ("", "bc")
+
+
+@AT_ANY_PACE
+@pytest.mark.parametrize("key", ["requires", "binds_to", "wants"])
+def test_a_start_pulls_in_instances_that_have_yet_to_stop(key: str, pace: tuple[int, str]) -> None:
+    world = cluster(everywhere("db", "b", "c"), on("web", "b", after="db", **{key: "db"}))
+    say(world, "start web")
+    assert say(world, "stop db, start web", pace) == ("bc", "b")
+
+
+@AT_ANY_PACE
+def test_a_part_that_is_started_during_the_stop_of_the_whole_runs(pace: tuple[int, str]) -> None:
+    world = cluster(everywhere("db", "b", "c"), on("web", "b", part_of="db", after="db"))
+    say(world, "start db, start web")
+    assert say(world, "stop db, start web", pace) == ("", "b")
+
+
+@AT_ANY_PACE
+def test_a_part_is_stopped_whose_start_has_not_shown_yet(pace: tuple[int, str]) -> None:
+    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    world.run(SEC)
+    assert say(world, "start web, stop db", pace) == ("", "")
+    assert say(world, "start db") == ("b", "c")
+
+
+def test_a_part_is_not_started_by_an_agent_that_has_missed_both_words() -> None:
+    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    world.run(3 * SEC)
+    world["c"].kill_agent()
+    assert say(world, "start web, stop db", (0, "")) == ("", "")
+    assert (world.is_settled(world["c"].name), world["c"].services.runs(u("web"))) == (True, 0)
+    assert say(world, "start db") == ("b", "c")
+
+
+def test_a_later_stop_by_systemctl_holds_a_part_again() -> None:
+    world = cluster(everywhere("db", "c"), on("web", "b", part_of="db", after="db"))
+    assert say(world, "start db, stop db, start db, start web") == ("c", "b")
+    systemctl(world, "c", "stop", "db")
+    world.run(2 * SEC)
+    assert where(world, "web") == ""
