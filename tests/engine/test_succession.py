@@ -77,3 +77,33 @@ def test_a_later_stop_by_systemctl_holds_a_part_again() -> None:
     systemctl(world, "c", "stop", "db")
     world.run(2 * SEC)
     assert where(world, "web") == ""
+
+
+@pytest.mark.parametrize("pause", range(0, 200 * MSEC, 20 * MSEC))
+def test_a_part_stays_down_though_the_log_hears_late_that_the_whole_was_up(pause: int) -> None:
+    world = cluster(everywhere("db", "b", "c"), everywhere("web", "c", part_of="db", after="db"))
+    say(world, "start web")
+    assert say(world, "start db, stop db", (pause, "")) == ("", "")
+
+
+def test_a_part_that_runs_is_stopped_by_an_agent_that_has_missed_the_word() -> None:
+    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    say(world, "start web")
+    world["c"].kill_agent()
+    assert say(world, "stop db") == ("", "")
+
+
+def test_a_part_that_was_started_by_hand_without_an_agent_runs_on() -> None:
+    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    say(world, "stop db")
+    world["c"].kill_agent()
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(3 * SEC)
+    assert where(world, "web") == "c"
+
+
+@AT_ANY_PACE
+def test_a_start_that_is_shut_out_before_it_has_shown_is_made_later(pace: tuple[int, str]) -> None:
+    world = cluster(everywhere("db", "b", "c"), everywhere("web", "b", "c", wants="db", after="db"))
+    say(world, "start db")
+    assert say(world, "stop db, start web", pace) == ("bc", "bc")

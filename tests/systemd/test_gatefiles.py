@@ -258,7 +258,7 @@ def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
     memos = {
         "db.service": Memo(revision=7, ending=ending),
         "web.service": Memo(cause="db.service", is_owed=True, begun=5),
-        "app.service": Memo(overruled=(("db@a:b.service", 3), ("all.target", 0))),
+        "app.service": Memo(overruled=(("db@a:b.service", 3), ("all.target", 0)), is_held=True),
         "synod-gate@web.service.service": Memo(revision=8, is_said=True, until=90_000_000),
     }
     for unit, memo in memos.items():

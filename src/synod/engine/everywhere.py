@@ -21,7 +21,7 @@ from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.memo import Memo
 from synod.model.rows import Grant, barred
-from synod.model.unit import LocalUnit
+from synod.model.unit import UP_STATES, LocalUnit
 
 
 class Everywhere:
@@ -47,8 +47,8 @@ class Everywhere:
         """Instances that are going down by somebody's stop, which came before any of the cluster's."""
         self._shut_out: dict[UnitName, None] = {}
         """Starts before which the gate was closed again, and that have not got to it yet."""
-        self._held: dict[UnitName, UnitName | None] = {}
-        """With whom each had gone down at the last look."""
+        self._held = {unit: memo.is_held for unit, memo in memos.of_subjects.items()}
+        """Whether the log held each at the last look."""
         self._by_hand = {unit: memo.revision for unit, memo in memos.of_subjects.items() if memo.is_said}
         """Instances that somebody has started since a word that they are to stop, with its revision."""
         for unit, memo in memos.of_subjects.items():
@@ -117,9 +117,10 @@ class Everywhere:
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
-        if is_closing and seen.is_down and seen.job == "start":
+        has_job = seen.job == "start" or self._desk.is_being_started(unit)
+        if is_closing and seen.is_down and has_job:
             self._shut_out[unit] = None
-        elif unit in self._shut_out and seen.job != "start" and not seen.is_unclear:
+        elif unit in self._shut_out and not has_job and not seen.is_unclear:
             if self._desk.is_in_doubt(unit):
                 return
             del self._shut_out[unit]
@@ -162,9 +163,10 @@ class Everywhere:
             self._wishes[unit] = row.revision
 
     def _stop(self, unit: UnitName, *, is_said: bool) -> None:
-        self._asked[self._desk.stop(unit)] = "stop"
-        if is_said:
-            self._desk.claims.obeyed[unit] = None
+        desk = self._desk
+        self._asked[desk.stop(unit)] = "stop"
+        if is_said and desk.row(unit).observed.get(desk.me) in UP_STATES:  # else late news undoes the word
+            desk.claims.obeyed[unit] = None
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
@@ -174,14 +176,14 @@ class Everywhere:
         cause = desk.holder(unit)
         if cause is not None and seen.is_gone and desk.is_being_started(unit):
             return  # it is news when that start has shown
-        is_news, self._held[unit] = self._held.get(unit, cause) is None, cause
+        is_news, self._held[unit] = not self._held.get(unit), cause is not None
         if cause is None or seen.is_gone or seen.job == "stop":
             return
         if is_news:
             self._barriers.paused[unit] = cause
             self._asked[desk.stop(unit)] = "stop"
         elif self._is_started_without(unit, seen, cause):
-            overruled[unit], self._held[unit] = list(held), None
+            overruled[unit], self._held[unit] = list(held), False
             self._barriers.paused.pop(unit, None)
 
     def _is_started_without(self, unit: UnitName, seen: LocalUnit, cause: UnitName) -> bool:
@@ -204,6 +206,7 @@ class Everywhere:
             is_owed=unit in self.owed or (known.is_owed and is_starting),
             is_said=self._by_hand.get(unit) == desk.row(unit).revision,
             overruled=tuple(desk.claims.overruled.get(unit, ())),
+            is_held=known.is_held if is_unsure else self._held.get(unit, False),
         )
         self._memos.leave(unit, memo)
 

@@ -27,7 +27,7 @@ from synod.model.pieces import first_piece
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
-from synod.model.unit import AUTO_RESTART, DOWN_STATES
+from synod.model.unit import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations of this long are committed together: little is decided from them."""
@@ -285,6 +285,9 @@ class Reporter:
             self._observe_at = Usec(desk.now + OBSERVE_USEC)
         if changed:
             self._is_observing = True
+            for one in changed:
+                if one.active in UP_STATES:  # the log takes that for a start, which undoes its word
+                    desk.claims.obeyed.pop(one.unit, None)
             ended = (one.unit for one in changed if one.active in DOWN_STATES)
             desk.claims.waived.update({unit: None for unit in ended if is_contested(desk, unit)})
             report = Observe(node=desk.me, observations=changed, applied=desk.state.applied)

@@ -40,6 +40,8 @@ class Memo:
     """When a gate has waited long enough, by CLOCK_BOOTTIME."""
     overruled: tuple[tuple[UnitName, int], ...] = ()
     """Of an instance: the items of Row.held in spite of which somebody has started it here."""
+    is_held: bool = False
+    """Of an instance: whether it was stopped, or found down, since the log has begun to hold it."""
 
 
 BLANK: Final = Memo()
@@ -52,6 +54,7 @@ def format_memo(memo: Memo) -> str:
     return (
         f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
         f"begun={memo.begun}\nsaid={memo.is_said:d}\nuntil={memo.until}\noverruled={overruled}\n"
+        f"held={memo.is_held:d}\n"
     )
 
 
@@ -70,6 +73,7 @@ def parse_memo(text: str) -> Memo:
         is_said=fields.get("said") == "1",
         until=Usec(int(until)) if until.isdecimal() else _LONG_AGO,
         overruled=_overruled(fields.get("overruled", "")),
+        is_held=fields.get("held") == "1",
     )
 
 
