@@ -4,7 +4,7 @@
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, cluster, on, synodctl, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
@@ -107,3 +107,16 @@ def test_a_start_that_is_shut_out_before_it_has_shown_is_made_later(pace: tuple[
     world = cluster(everywhere("db", "b", "c"), everywhere("web", "b", "c", wants="db", after="db"))
     say(world, "start db")
     assert say(world, "stop db, start web", pace) == ("bc", "bc")
+
+
+@pytest.mark.parametrize("pause", [0, 10 * MSEC, 50 * MSEC])
+@pytest.mark.parametrize("verb", ["start", "restart"])
+def test_a_part_stays_down_with_an_instance_that_has_only_just_come_up(verb: str, pause: int) -> None:
+    world = cluster(everywhere("db", "b"), on("web", "c", part_of="db", after="db"))
+    say(world, "start web" if verb == "start" else "start db, start web")
+    behave(world, "db", start_usec=SEC)
+    systemctl(world, "b", verb, "db")
+    world.run(pause)
+    systemctl(world, "b", "stop", "db")
+    world.run(2 * SEC)
+    assert where(world, "web") == ""

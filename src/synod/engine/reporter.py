@@ -187,8 +187,9 @@ class Reporter:
             self._observed[unit] = active
             is_awaited = active == "activating" and unit in desk.state.edges.before
             is_urgent = is_contested(desk, unit) or (is_awaited and not desk.is_exclusive(unit))
-            # That it was a stop, which holds its parts, the next agent could not tell.
-            is_urgent = is_urgent or (unit in self._stopped and unit in desk.state.edges.stopped_with)
+            # A stop holds the parts of what the log has seen up; the next agent could not tell of it.
+            is_word = unit in self._stopped or (active in UP_STATES and not desk.is_exclusive(unit))
+            is_urgent = is_urgent or (is_word and unit in desk.state.edges.stopped_with)
             due = Usec(desk.now + (0 if is_urgent else OBSERVE_USEC))
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
 
