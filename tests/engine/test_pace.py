@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Random words on random units, typed twice: slowly, and in haste or while a node does not listen.
+
+Only their order may matter. The storms cannot tell: that a unit stays down for good breaks no invariant.
+"""
+
+import os
+from dataclasses import dataclass
+from random import Random
+from typing import Final
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
+
+from synod.engine.requests import StartUnits, StopUnits
+from synod.model.spec import UnitSpec
+
+KEYS: Final = ("requires", "binds_to", "part_of", "wants")
+PLACES: Final = (("b", 1), ("c", 1), ("b", None), ("c", None), ("bc", None))
+NAMES: Final = ("db", "web", "top")
+SLOW_USEC: Final = 900 * MSEC
+"""By when three units in a row have started or stopped, and the log has heard of it."""
+
+
+@dataclass(frozen=True)
+class Story:
+    specs: list[UnitSpec]
+    up: list[str]
+    words: list[tuple[StartUnits | StopUnits, int]]
+    """Each with the pause that follows it."""
+    mishap: str
+    work_usec: int
+
+
+def invent(dice: Random) -> Story:
+    names, specs = NAMES[: dice.choice((2, 3))], []
+    for place, name in enumerate(names):
+        (nodes, instances), provider = dice.choice(PLACES), dice.choice(names[: place or 1])
+        keys = {dice.choice(KEYS): provider, "after": provider} if place else {}
+        specs.append(on(name, *nodes, instances=instances, **keys))
+    kinds = dice.choices((StartUnits, StopUnits), k=dice.choice((2, 3, 3)))
+    words = [kind(unit=u(dice.choice(names)), is_waiting=False) for kind in kinds]
+    return Story(
+        specs=specs,
+        up=[name for name in names if dice.random() < 0.6],
+        words=[(word, dice.choice((0, 2, 5, 10, 20, 40, 100)) * MSEC) for word in words],
+        mishap=dice.choice(("", "", "late", "killed")),
+        work_usec=dice.choice((20, 20, 100)) * MSEC,
+    )
+
+
+def tell(story: Story, *, is_slow: bool) -> list[str]:
+    """Return where each unit runs in the end."""
+    world = cluster(*story.specs)
+    world.run(1500 * MSEC)
+    for name in NAMES:
+        behave(world, name, start_usec=story.work_usec, stop_usec=story.work_usec)
+    for name in story.up:
+        synodctl(world, "a", StartUnits(unit=u(name), is_waiting=False))
+    world.run(SLOW_USEC)
+    if story.mishap == "late" and not is_slow:
+        world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    elif story.mishap == "killed" and not is_slow:
+        world["c"].kill_agent()
+    for word, pause in story.words:
+        assert synodctl(world, "a", word).status == 0
+        world.run(SLOW_USEC if is_slow else pause)
+    world.network.heal_all()
+    world.run(SEC if is_slow else 4 * SEC)
+    return [where(world, name) for name in NAMES]
+
+
+@pytest.mark.parametrize("seed", range(100))
+def test_the_pace_of_words_does_not_matter(seed: int) -> None:
+    story = invent(Random(f"{seed} {os.environ.get('SYNOD_SALT', '')}"))
+    assert tell(story, is_slow=False) == tell(story, is_slow=True), story
