@@ -120,3 +120,21 @@ def test_a_part_stays_down_with_an_instance_that_has_only_just_come_up(verb: str
     systemctl(world, "b", "stop", "db")
     world.run(2 * SEC)
     assert where(world, "web") == ""
+
+
+@pytest.mark.parametrize("pause", range(0, 200 * MSEC, 20 * MSEC))
+def test_a_part_is_started_while_the_whole_comes_up_only_to_be_stopped(pause: int) -> None:
+    world = cluster(everywhere("db", "c"), on("web", "c", part_of="db", after="db"))
+    say(world, "start web")
+    behave(world, "db", start_usec=100 * MSEC, stop_usec=SEC // 2)
+    behave(world, "web", stop_usec=300 * MSEC)
+    assert say(world, "start db, stop db, start web", (pause, "")) == ("", "c")
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_a_start_that_the_stop_of_its_provider_has_cancelled_is_made_later(seed: int) -> None:
+    """The provider's target is stopped before its barrier has come."""
+    web = everywhere("web", "b", "c", requires="db", after="db")
+    world = cluster(on("db", "c"), web, everywhere("top", "b", "c", wants="db", after="db"), seed=seed)
+    say(world, "start top")
+    assert say(world, "start web, stop db, start top", (0, "c")) == ("c", "bc")

@@ -21,7 +21,7 @@ from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.memo import Memo
 from synod.model.rows import Grant, barred
-from synod.model.unit import UP_STATES, LocalUnit
+from synod.model.unit import LocalUnit
 
 
 class Everywhere:
@@ -163,10 +163,9 @@ class Everywhere:
             self._wishes[unit] = row.revision
 
     def _stop(self, unit: UnitName, *, is_said: bool) -> None:
-        desk = self._desk
-        self._asked[desk.stop(unit)] = "stop"
-        if is_said and desk.row(unit).observed.get(desk.me) in UP_STATES:  # else late news undoes the word
-            desk.claims.obeyed[unit] = None
+        self._asked[self._desk.stop(unit)] = "stop"
+        if is_said:
+            self._desk.claims.obeyed[unit] = None
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
@@ -263,5 +262,6 @@ class Everywhere:
         has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up
         # A start that has replaced the stop would be somebody's later word, but for the want of a ticket.
         is_in_vain = result == "canceled" and any(self._desk.row(unit).lacks.values())
-        if asked is not None and (result == "unknown" or has_failed or is_in_vain):
+        is_felled = asked == "start" and result == "canceled" and self._judge.is_taken_along(unit)
+        if asked is not None and (result == "unknown" or has_failed or is_in_vain or is_felled):
             self.resists(unit)

@@ -194,10 +194,7 @@ class Reporter:
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
 
     def _note_stop(self, unit: UnitName) -> None:
-        """Tell a stop from a crash; what a shutdown takes along is started again without its provider.
-
-        A stop that the log has asked for is no news to it: what it has held for that may have been started.
-        """
+        """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
         desk, seen = self._desk, self._desk.seen(unit)
         if unit in desk.claims.obeyed:
             self._stopped.pop(unit, None)
@@ -205,6 +202,15 @@ class Reporter:
             self._stopped[unit] = None
         elif seen.is_up:
             self._stopped.pop(unit, None)
+
+    def _is_stopped(self, unit: UnitName) -> bool:
+        """Of a stop that the log has asked for, it is told only that an instance is not up to stay.
+
+        What it has held for that stop may have been started since.
+        """
+        if unit in self._desk.claims.obeyed:
+            return self._observed[unit] in UP_STATES
+        return unit in self._stopped
 
     def _state(self, unit: UnitName) -> str:
         """Return what is told of a unit: it is not down while something is left of it.
@@ -277,7 +283,7 @@ class Reporter:
         self._observe_at = None
         desk, untold = self._desk, self._deeds.untold
         news = [
-            Observation(unit=unit, active=active, is_stopped=unit in self._stopped, deed=untold(unit))
+            Observation(unit=unit, active=active, is_stopped=self._is_stopped(unit), deed=untold(unit))
             for unit, active in self._observed.items()
             if unit in desk.state.rows and self._is_news(desk.state.rows[unit], active)
         ]
@@ -286,9 +292,6 @@ class Reporter:
             self._observe_at = Usec(desk.now + OBSERVE_USEC)
         if changed:
             self._is_observing = True
-            for one in changed:
-                if one.active in UP_STATES:  # the log takes that for a start, which undoes its word
-                    desk.claims.obeyed.pop(one.unit, None)
             ended = (one.unit for one in changed if one.active in DOWN_STATES)
             desk.claims.waived.update({unit: None for unit in ended if is_contested(desk, unit)})
             report = Observe(node=desk.me, observations=changed, applied=desk.state.applied)

@@ -241,7 +241,10 @@ class Observation:
     unit: UnitName
     active: str
     is_stopped: bool = False
-    """Whether a stop job has taken down an instance of what runs everywhere, which is no word in the log."""
+    """Whether a stop job has taken down an instance of what runs everywhere, which is no word in the log.
+
+    Of one that is still up: that it has such a job, for whatever reason.
+    """
     deed: Deed | None = None
 
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.command import Ending, GrantOrder, Observation, Observe, Plan
+from synod.model.command import Desired, Ending, GrantOrder, Observation, Observe, Plan
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.specs import SpecBook
 from synod.model.unit import DOWN_STATES, UP_STATES
@@ -71,7 +71,7 @@ def observe(
     for observation in command.observations:
         row = rows.get(observation.unit)
         if row is not None:
-            _note(row, wishes, command.node, observation)
+            _note(row, wishes, command, observation)
             _count_deeds(row, nodes)
             # Who did not know yet that its copy counts may have started it again since, and reports anew.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
@@ -83,9 +83,9 @@ def observe(
     return tuple(dict.fromkeys((*(one.unit for one in command.observations), *wishes.touched)))
 
 
-def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) -> None:
+def _note(row: Row, wishes: Wishes, command: Observe, observation: Observation) -> None:
     """Of what runs everywhere, the end of the last instance and the start of the first count as words."""
-    was_up, was_gone = row.is_seen_up, row.is_seen_gone
+    node, was_up, was_gone = command.node, row.is_seen_up, row.is_seen_gone
     if observation.deed is not None:
         row.deeds[node] = observation.deed
     elif node not in row.observed or observation.active in UP_STATES or observation.active == "failed":
@@ -93,7 +93,9 @@ def _note(row: Row, wishes: Wishes, node: NodeName, observation: Observation) ->
     row.observed[node] = observation.active
     if row.spec is None or row.spec.is_exclusive:
         return
-    if row.is_seen_up and not was_up:
+    is_behind = command.applied is not None and command.applied < row.revision
+    is_going = observation.is_stopped or (is_behind and row.desired is Desired.STOPPED)
+    if row.is_seen_up and not was_up and not is_going:
         wishes.came_up(row)
     elif was_up and not row.is_seen_up and observation.is_stopped:
         wishes.stopped_along(row)
