@@ -12,6 +12,7 @@ from synod.engine.events import DevicesLoaded
 from synod.engine.requests import StartUnits, StopUnits
 from synod.model.command import Desired, NoOp
 from synod.model.payload import encode_command
+from synod.model.state import Change, ClusterState
 from synod.sim.world import Call, World
 
 PAUSES: Final = (100 * MSEC, 3 * SEC)
@@ -73,6 +74,36 @@ def test_an_instance_starts_a_provider_whose_stop_its_node_has_missed(pause: int
     call = start_on_c(world, "systemctl")
     heal(world, pause)
     assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "c")
+
+
+@pytest.mark.parametrize("pause", PAUSES)
+def test_an_instance_does_so_beside_its_wish_for_another_provider(pause: int) -> None:
+    web = on("web", "c", requires="db cache", after="db cache", instances=None)
+    world = cluster(on("db", "a"), on("cache", "b"), web)
+    world.run(3 * SEC)
+    behave(world, "db", start_usec=2 * SEC)
+    world.systemctl("a", "start", u("db"))
+    world.run(100 * MSEC)
+    cut_off(world, "c")
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    call = start_on_c(world, "systemctl")
+    heal(world, pause)
+    assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "c")
+
+
+def test_an_empty_entry_voids_no_plan() -> None:
+    state = ClusterState(applied=7, revision=7)
+    assert (state.apply(NoOp(), 8), state) == (Change(), ClusterState(applied=8, revision=7))
+
+
+def test_an_empty_entry_is_not_repeated_for_a_start_that_has_given_up() -> None:
+    world = cluster(on("web", "b", dependency_timeout_usec=2 * SEC))
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "web")
+    cut_off(world, "c")
+    assert systemctl(world, "c", "start", "web").status == 1
+    heal(world, 0)
+    assert empty_entries(world) == 0
 
 
 def test_it_counts_if_the_stop_and_the_empty_entry_are_heard_in_one_breath() -> None:
