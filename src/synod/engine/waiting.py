@@ -24,7 +24,7 @@ class Waiting:
     is_committed: bool = False
     """Whether the wish is in the log: before that, an old failure is no verdict."""
     is_saying: bool = False
-    """Whether it is on its way there."""
+    """Whether a wish of its own is on its way into the log."""
     is_optional: bool = False
     """Whether a start of the cluster's own has brought an await along that it can do without (Wants=)."""
     shown: str = ""

@@ -93,6 +93,7 @@ def _note(row: Row, wishes: Wishes, command: Observe, observation: Observation) 
     row.observed[node] = observation.active
     if row.spec is None or row.spec.is_exclusive:
         return
+    # That an instance is up which is about to be stopped must not release what that stop holds.
     is_behind = command.applied is not None and command.applied < row.revision
     is_going = observation.is_stopped or (is_behind and row.desired is Desired.STOPPED)
     if row.is_seen_up and not was_up and not is_going:
