@@ -389,10 +389,11 @@ def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cl
 
 @ONE_RELEASE
 def test_a_start_counts_after_a_stop_that_its_node_has_missed(cluster: Cluster) -> None:
-    with cluster.units({"solo.service": SOLO}):
+    patient = SOLO.replace("DependencyTimeoutSec=2", "DependencyTimeoutSec=60")
+    with cluster.units({"solo.service": patient}):
         cluster.elect("node1")
-        cluster.ok("node1", "systemctl", "start", "solo.service")
-        cluster.wait(lambda: cluster.show("solo.service")["desired"] == "started", "node3 has heard of it")
+        # Said here, the start ends when this agent, which may be a new one, is registered and has the news.
+        cluster.ok("node3", "systemctl", "start", "solo.service")
         isolate(cluster, "node3")
         cluster.ok("node1", "systemctl", "stop", "solo.service")
         start = cluster.begin("node3", "systemctl", "start", "solo.service")
