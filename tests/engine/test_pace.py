@@ -36,10 +36,7 @@ def invent(dice: Random) -> Story:
     names, specs = NAMES[: dice.choice((2, 3))], list[UnitSpec]()
     for place, name in enumerate(names):
         (nodes, instances), provider = dice.choice(PLACES), dice.choice(names[: place or 1])
-        # Instances that go down for a third unit take along also a part that was started meanwhile.
-        is_open = provider == "web" and not specs[1].is_exclusive
-        key = dice.choice([key for key in KEYS if key != "part_of" or not is_open])
-        keys = {key: provider, "after": provider} if place else {}
+        keys = {dice.choice(KEYS): provider, "after": provider} if place else {}
         specs.append(on(name, *nodes, instances=instances, **keys))
     kinds = dice.choices((StartUnits, StopUnits), k=dice.choice((2, 3, 3)))
     words = [kind(unit=u(dice.choice(names)), is_waiting=False) for kind in kinds]

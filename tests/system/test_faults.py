@@ -372,6 +372,17 @@ def test_two_dead_nodes_leave_the_third_without_a_word_to_say(running: Cluster) 
 
 
 @ONE_RELEASE
+def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cluster) -> None:
+    running.lab.kill("node1")
+    running.wait(lambda: running.states()["node1"] != "online", "node1 is missed")
+    running.ok("node3", "synodctl", "stop", "--wait", "db.service")
+    running.wait(lambda: not running.active("web.service"), "web is down")
+    running.mend()
+    running.ok("node3", "systemctl", "start", "db.service")
+    running.wait(lambda: running.active("web.service") == ["node2"], "web is back with db")
+
+
+@ONE_RELEASE
 def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cluster) -> None:
     with cluster.units({"solo.service": SOLO}):
         cluster.ok("node1", "systemctl", "start", "solo.service")

@@ -96,9 +96,10 @@ def _note(row: Row, wishes: Wishes, command: Observe, observation: Observation) 
     # That an instance is up which is about to be stopped must not release what that stop holds.
     is_behind = command.applied is not None and command.applied < row.revision
     is_going = observation.is_stopped or (is_behind and row.desired is Desired.STOPPED)
+    is_known = bool(row.take_stopped())  # what that stop has held may have been started since
     if row.is_seen_up and not was_up and not is_going:
         wishes.came_up(row)
-    elif was_up and not row.is_seen_up and observation.is_stopped:
+    elif was_up and not row.is_seen_up and observation.is_stopped and not is_known:
         wishes.stopped_along(row)
     if row.is_seen_gone and not was_gone:
         wishes.took_along(row, was_up=was_up)  # nobody but an administrator starts it again

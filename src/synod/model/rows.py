@@ -89,6 +89,8 @@ class Row:
     """How many copies were granted in place while nobody has asked for the unit: no more are started."""
     held: dict[UnitName, int] = field(default_factory=dict)
     """Units with which it went down, and the last word on each: with the next one it comes back."""
+    stopping: dict[NodeName, UnitName] = field(default_factory=dict)
+    """Nodes on which it was up when a stop in the log reached it, and still is; and whose stop that was."""
     causes: tuple[UnitName, ...] = ()
     """Whose ends led to its start, the last one last; nobody's when somebody asked for it."""
     turn: Epoch | None = None
@@ -112,6 +114,7 @@ class Row:
             self, reports=dict(self.reports), grants=dict(self.grants), setbacks=dict(self.setbacks),
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
             held=dict(self.held), lacks=dict(self.lacks), deeds=dict(self.deeds),
+            stopping=dict(self.stopping),
         )  # fmt: skip
 
     @property
@@ -186,6 +189,11 @@ class Row:
         """Whether a node has said that it is down; of what runs everywhere, since it was asked for."""
         return self.observed.get(node) in DOWN_STATES
 
+    def take_stopped(self) -> list[UnitName]:
+        """Forget the stops that have found their instances down; name whose stops they were."""
+        down = [node for node in self.stopping if self.observed.get(node) not in UP_STATES]
+        return [self.stopping.pop(node) for node in down]
+
     def lose(self, grant: Grant, ending: Ending, reason: str) -> None:
         """Take a grant of which nothing runs any more.
 
@@ -238,6 +246,7 @@ class Row:
         """Forget what a node has said that is no member any more."""
         self.observed.pop(node, None)
         self.deeds.pop(node, None)
+        self.stopping.pop(node, None)
 
     def grant_on(self, node: NodeName) -> Grant | None:
         """Return the grant that a node holds."""

@@ -296,6 +296,7 @@ class ClusterState:
 
     def _ask_again(self, row: Row, index: int, *, is_moved: bool = False) -> list[UnitName]:
         again, wishes = ask_again(self.rows, row, index, is_moved=is_moved), self._wishes(index)
+        wishes.vanished(row)
         wishes.make_way(again)
         wishes.settle()
         return [*again, *wishes.touched]

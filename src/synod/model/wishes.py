@@ -15,6 +15,7 @@ from synod.base.ids import UnitName
 from synod.model.command import Desired, Ending
 from synod.model.rows import Row
 from synod.model.specs import Edges
+from synod.model.unit import UP_STATES
 
 CIRCLES_MAX: Final = 5
 """How often the end of a unit may lead to its own start; StartLimitBurst= has the same default."""
@@ -109,12 +110,12 @@ class Wishes:
 
     def let_go(self, units: Collection[UnitName]) -> None:
         """Hold nothing any more that went down with units: their next end may be of another kind."""
-        needing = [name for unit in units for name in self._edges.needed_by.get(unit, ())]
-        for name in (*self._companions(units, lambda _: True), *needing):
-            row = self._rows.get(name, Row(unit=name))
+        for row in self._fall(units, lambda _: True):
+            if row.stopping:
+                row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
-                self.touched[name] = None
+                self.touched[row.unit] = None
                 self._uphold_anew(row)
 
     def make_way(self, units: Iterable[UnitName]) -> None:
@@ -125,16 +126,14 @@ class Wishes:
     def say_stop(self, unit: UnitName, *, is_called_off: bool) -> None:
         """Stop a unit on somebody's word: PID 1 carries out that job even if the unit is down.
 
-        What requires one that has ended has run on. No barrier will stop that now, so it is held; and anew
-        by a second stop, for its node may not have heard of the first.
+        What requires one that has ended, or has yet to be recovered, has run on. No barrier will stop that
+        now, so it is held; and anew by a second stop, for its node may not have heard of the first.
         """
         row = self._rows[unit]
-        users = (self._rows[name] for name in self._edges.needed_by.get(unit, ()))
-        needing = (one for one in users if one.spec is not None and unit in one.spec.needed)
-        left = [one.unit for one in needing if _may_run(one) and (row.has_ended or unit in one.held)]
+        left = [one.unit for one in self._needing(row) if row.has_ended or unit in one.held]
         self.stop(unit, is_called_off=is_called_off)
         if not is_called_off:
-            self._hold(left, row)
+            self._hold((*left, *self._outliving(row)), row)
 
     def stop(self, unit: UnitName, *, is_called_off: bool = False) -> None:
         """Want a unit down, and hold what goes down with it, unless only a start is called off."""
@@ -144,6 +143,9 @@ class Wishes:
         self.touched[unit] = None
         if not is_called_off:
             self.stopped_along(row)
+            for one in self._fall([unit], _may_run):
+                if one is row or (one.spec is not None and not one.spec.is_exclusive):
+                    one.stopping |= {node: unit for node, seen in one.observed.items() if seen in UP_STATES}
         self._loosen(row)
 
     # What happened
@@ -161,6 +163,8 @@ class Wishes:
 
     def ended(self, row: Row, ending: Ending, *, has_run: bool, is_unclean: bool) -> None:
         """Draw the conclusions from the end of an instance, which has no grant any more."""
+        if ending is Ending.STOPPED and not is_unclean:
+            row.take_stopped()  # its barrier has seen to the rest
         if (has_run or is_unclean) and (ending is not Ending.STOPPED or row.desired is Desired.STOPPED):
             self.went_down(row, has_failed=ending is Ending.FAILED or is_unclean)
         if row.failure is not None and ending is Ending.FAILED and row.ends_when_failed:
@@ -172,6 +176,11 @@ class Wishes:
         self._loosen(row)
         if row.failure is not None:
             self.took_along(row, was_up=row.has_been_up)
+
+    def vanished(self, row: Row) -> None:
+        """Hold what requires a unit that was to stop, and has crashed or gone with its node instead."""
+        if row.unit in row.take_stopped():
+            self._hold(self._outliving(row), row)
 
     def stopped_along(self, row: Row) -> None:
         """Hold what goes down with a unit that is stopped."""
@@ -269,17 +278,30 @@ class Wishes:
 
     # What a stop reaches
 
-    def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
-        """Yield what goes down with units, though it could run without them; and with what ``passes``."""
-        queue = list(units)
+    def _fall(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[Row]:
+        """Yield units, and what goes down with them at any remove and ``passes``."""
+        queue, edges = list(units), self._edges
         seen = dict.fromkeys(queue)
         for current in queue:
-            companions = self._edges.stopped_with.get(current, {})
-            yield from companions
-            for name in (*companions, *self._edges.needed_by.get(current, ())):
+            yield self._rows[current]
+            for name in (*edges.stopped_with.get(current, ()), *edges.needed_by.get(current, ())):
                 if name not in seen and name in self._rows and passes(self._rows[name]):
                     seen[name] = None
                     queue.append(name)
+
+    def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
+        """Yield what goes down with units, though it could run without them; and with what ``passes``."""
+        for row in self._fall(units, passes):
+            yield from self._edges.stopped_with.get(row.unit, ())
+
+    def _needing(self, row: Row) -> list[Row]:
+        """List what may run and cannot do without a unit."""
+        users = filter(_may_run, (self._rows[name] for name in self._edges.needed_by.get(row.unit, ())))
+        return [one for one in users if one.spec is not None and row.unit in one.spec.needed]
+
+    def _outliving(self, row: Row) -> list[UnitName]:
+        """Name what runs on without a unit that it requires."""
+        return [] if row.is_seen_up else [one.unit for one in self._needing(row) if one.is_seen_alive]
 
     def _hold(self, units: Iterable[UnitName], by: Row) -> None:
         for name in units:

@@ -1,0 +1,104 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The stop of a provider that is gone raises no barrier: what requires it is stopped all the same."""
+
+import pytest
+from scenario import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
+
+from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.world import World
+
+BOTH = pytest.mark.parametrize("instances", [1, None])
+STOP = StopUnits(unit=u("db"), is_waiting=True)
+
+
+def running(instances: int | None, *nodes: str, key: str = "requires", db: int | None = 1) -> World:
+    web = on("web", "c", instances=instances, after="db", **{key: "db"})
+    world = cluster(on("db", *nodes, instances=db), web)
+    for name in ("db", "web"):
+        assert synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    world.run(SEC)
+    return world
+
+
+def comes_back(world: World) -> None:
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    becomes(world, lambda: where(world, "web") == "c", "web is back with db")
+
+
+@pytest.mark.parametrize("key", ["requires", "requisite"])
+@pytest.mark.parametrize("seconds", [0, 3, 20], ids=["online", "lost", "fenced"])
+@BOTH
+def test_its_node_has_no_power(instances: int | None, seconds: int, key: str) -> None:
+    world = running(instances, "b", key=key)
+    world["b"].power_cut()
+    world.run(seconds * SEC)
+    assert where(world, "web") == "c"
+    assert synodctl(world, "a", STOP).status == 0
+    assert where(world, "web") == ""
+    world["b"].power_on()
+    world.run(3 * SEC)
+    comes_back(world)
+
+
+@BOTH
+def test_it_waits_to_be_recovered(instances: int | None) -> None:
+    db = on("db", "a", "b", prefer="b:100", after="disk")
+    world = cluster(db, on("disk", "c"), on("web", "c", instances=instances, requires="db", after="db"))
+    world.run(1500 * MSEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    assert where(world, "db") == "b"
+    behave(world, "disk", start_usec=60 * SEC)
+    synodctl(world, "a", StartUnits(unit=u("disk"), is_waiting=False))
+    world["b"].power_cut()
+    world.run(20 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "c")
+    assert synodctl(world, "a", STOP).status == 0
+    assert where(world, "web") == ""
+
+
+@BOTH
+def test_it_crashes_before_its_node_has_heard_of_the_stop(instances: int | None) -> None:
+    world = running(instances, "b")
+    world["b"].kill_agent()
+    world["b"].services.crash(u("db"))
+    assert synodctl(world, "a", STOP).status == 0
+    becomes(world, lambda: not where(world, "web"), "web is down")
+    comes_back(world)
+
+
+@BOTH
+def test_its_last_instance_turns_out_to_be_gone(instances: int | None) -> None:
+    world = running(instances, "b", db=None)
+    world["b"].power_cut()
+    assert synodctl(world, "a", STOP).status == 75
+    world["b"].power_on()
+    becomes(world, lambda: not where(world, "web"), "web is down")
+    comes_back(world)
+
+
+def test_the_loss_of_an_instance_that_was_started_since_is_no_stop() -> None:
+    world = running(None, "b", db=None)
+    synodctl(world, "a", STOP)
+    world.run(SEC)
+    systemctl(world, "b", "start", "db")
+    becomes(world, lambda: where(world, "web") == "c", "web is back with db")
+    world["b"].power_cut()
+    world["b"].power_on_later(SEC)
+    world.run(10 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("", "c")
+
+
+@pytest.mark.parametrize("key", ["requires", "part_of"])
+@BOTH
+def test_a_part_stays_that_is_started_while_instances_go_down(instances: int | None, key: str) -> None:
+    web = on("web", "c", instances=None, after="db", **{key: "db"})
+    world = cluster(on("db", "b"), web, on("top", "a", instances=instances, part_of="web", after="web"))
+    for name in ("db", "web", "top"):
+        synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True))
+    world.run(SEC)
+    world["c"].kill_agent()
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    world.run(50 * MSEC)
+    synodctl(world, "a", StartUnits(unit=u("top"), is_waiting=False))
+    world.run(5 * SEC)
+    assert [where(world, name) for name in ("db", "web", "top")] == ["", "", "a"]
