@@ -88,7 +88,7 @@ class Row:
     kept: int | None = None
     """How many copies were granted in place while nobody has asked for the unit: no more are started."""
     held: dict[UnitName, int] = field(default_factory=dict)
-    """Units with which it went down, and the last word on each: with the next one it comes back."""
+    """Units with which it went down, and the last word on each then: with their start it comes back."""
     stopping: dict[NodeName, UnitName] = field(default_factory=dict)
     """Nodes on which it was up when a stop in the log reached it, and still is; and whose stop that was."""
     causes: tuple[UnitName, ...] = ()

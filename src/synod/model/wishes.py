@@ -52,9 +52,14 @@ def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()
 
 
 def _is_still_down(row: Row, revision: int) -> bool:
-    """Whether nobody has started a unit again; what runs everywhere may be started without a word here."""
-    is_back = row.spec is not None and not row.spec.is_exclusive and row.is_seen_up
-    return row.revision == revision and not is_back
+    """Whether nobody has started a unit again; what runs everywhere may be started without a word here.
+
+    A later word need not be a start: there are moves, second stops, and tickets that are taken away.
+    """
+    is_free = row.spec is not None and not row.spec.is_exclusive
+    has_failed = row.failure is not None and not row.is_done
+    stays_down = row.desired is Desired.STOPPED or has_failed or (is_free and bool(row.lacks))
+    return (row.revision == revision or stays_down) and not (is_free and row.is_seen_up)
 
 
 def _may_run(row: Row) -> bool:

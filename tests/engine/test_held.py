@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What has gone down with a unit comes back with its start, and with no other word on it."""
+
+import pytest
+from scenario import SEC, becomes, cluster, on, synodctl, systemctl, u, where
+
+from synod.base.ids import NodeName
+from synod.engine.requests import MoveTo, Request, SayTicket, StartUnits, StopUnits
+from synod.model.command import TicketVerb
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+
+BOTH = pytest.mark.parametrize("instances", [1, None])
+STOP = StopUnits(unit=u("db"), is_waiting=True)
+MOVE = MoveTo(unit=u("db"), node=NodeName("a"))
+GRANT, REVOKE = (SayTicket(ticket="north", verb=TicketVerb(verb)) for verb in ("grant", "revoke"))
+
+
+def running(*specs: UnitSpec) -> World:
+    world = cluster(*specs)
+    say(world, GRANT, *(StartUnits(unit=one.unit, is_waiting=True) for one in specs))
+    return world
+
+
+def say(world: World, *words: Request) -> None:
+    for word in words:
+        assert synodctl(world, "a", word).status == 0
+        world.run(SEC)
+
+
+def check_that_it_waits(world: World) -> None:
+    world["c"].kill_agent()  # the next one looks at every unit
+    world.run(2 * SEC)
+    assert world["c"].services.runs(u("part")) == 1
+    assert not where(world, "part")
+    say(world, GRANT, StartUnits(unit=u("db"), is_waiting=True))
+    becomes(world, lambda: where(world, "part") == "c", "it is back with db")
+
+
+@BOTH
+def test_not_with_a_move_after_a_stop(instances: int | None) -> None:
+    world = running(on("db", "a", "b"), on("part", "c", instances=instances, part_of="db"))
+    say(world, STOP, MOVE)
+    check_that_it_waits(world)
+
+
+@BOTH
+def test_not_with_a_move_after_a_failure(instances: int | None) -> None:
+    db = on("db", "a", failure_limit=0)
+    world = running(db, on("part", "c", instances=instances, stop_propagated_from="db"))
+    world["a"].services.crash(u("db"))
+    world.run(SEC)
+    say(world, MOVE)
+    check_that_it_waits(world)
+
+
+@BOTH
+def test_not_with_a_second_stop(instances: int | None) -> None:
+    web = on("web", "b", instances=None, requires="db", after="db")
+    world = running(on("db", "a"), web, on("part", "c", instances=instances, part_of="web"))
+    say(world, STOP, STOP)
+    check_that_it_waits(world)
+
+
+@pytest.mark.parametrize("by", ["synodctl", "systemctl"])
+@BOTH
+def test_not_with_the_loss_of_a_ticket(instances: int | None, by: str) -> None:
+    db = on("db", "b", instances=None, tickets=("north",))
+    world = running(db, on("part", "c", instances=instances, part_of="db"))
+    if by == "synodctl":
+        say(world, STOP)
+    else:
+        systemctl(world, "b", "stop", "db")
+        world.run(SEC)
+    say(world, REVOKE)
+    check_that_it_waits(world)
