@@ -250,3 +250,18 @@ def test_what_waits_for_news_of_a_rival_starts_on_an_administrator_s_word() -> N
     assert synodctl(world, "a", ConfirmOff(node=NodeName("b"))).status == 0
     world.run(SEC)
     assert where(world, "db") == "c"
+
+
+@pytest.mark.parametrize("msec", [0, 600, 1200])
+def test_a_stop_counts_that_waits_for_a_new_agent_until_the_lease_is_over(msec: int) -> None:
+    world = cluster(spec("db", nodes="b"))
+    world.run(3 * SEC)
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    world["b"].kill_agent()
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(msec * MSEC)
+    assert systemctl(world, "b", "stop", "db").status == 0
+    assert said(world["b"], MessageId.WISH_LOCAL_ONLY)
+    join_up(world)
+    assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("", 1)

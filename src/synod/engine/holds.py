@@ -58,8 +58,8 @@ class Holds:
         self._early: dict[int, tuple[ReleaseHold, Usec, bool]] = {}
         """Questions that came before this agent knew the cluster or its own units.
 
-        With them, whether the agent before this one had asked for the stop: once the unit is down nobody
-        can tell any more.
+        With them, whether the stop was this node's own doing then: once the unit is down nobody can tell any
+        more, and a lease that runs out meanwhile is not what has stopped it.
         """
 
     @property
@@ -73,10 +73,10 @@ class Holds:
 
     def ask(self, client: int, request: ReleaseHold) -> None:
         """Take a hold's question."""
+        is_ours = self._is_ours(request.unit)
         if self._desk.may_judge:
-            self._judge_stop(client, request)
+            self._judge_stop(client, request, is_ours=is_ours)
         else:
-            is_ours = self._desk.is_own_stop(request.unit)
             self._early[client] = (request, Usec(self._desk.now + COMMIT_USEC), is_ours)
 
     def look(self) -> None:
@@ -100,7 +100,9 @@ class Holds:
     def _stop_without_question(self, unit: UnitName, revision: int) -> None:
         """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
         is_said = unit in self._keeper.only_here or any(name == unit for name, _ in self._asking.values())
-        if not is_said and self._is_said_here(unit):  # else both jobs had come before its question
+        if is_said:
+            return  # both jobs had come before its question
+        if not self._is_ours(unit) and self._is_said_here(unit):
             self._keeper.only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
 
@@ -108,7 +110,7 @@ class Holds:
         seen = self._desk.seen(hold)
         return self._desk.are_units_read and seen.active != "deactivating" and not seen.is_unclear
 
-    def _judge_stop(self, client: int, request: ReleaseHold, *, is_ours: bool = False) -> None:
+    def _judge_stop(self, client: int, request: ReleaseHold, *, is_ours: bool) -> None:
         unit = request.unit
         spec = self._desk.spec(unit)
         if spec is None or not self._desk.is_member:
@@ -152,10 +154,13 @@ class Holds:
             told = Interruption(unit=unit, node=self._desk.me, epoch=grant.epoch, has_failed=True)
             self._proposals.put(told, lambda _: None)
 
+    def _is_ours(self, unit: UnitName) -> bool:
+        """Whether this node stops a unit of its own accord."""
+        return self._desk.is_own_stop(unit) or self._desk.yields(unit)
+
     def _is_said_here(self, unit: UnitName) -> bool:
-        """Whether the stop is somebody's word on this node, and not the cluster's doing or a shutdown."""
-        is_going = self._desk.is_stopping or self._desk.is_leaving or self._desk.yields(unit)
-        if is_going or self._desk.is_own_stop(unit) or self._judge.is_wished_down(unit):
+        """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown."""
+        if self._desk.is_stopping or self._desk.is_leaving or self._judge.is_wished_down(unit):
             return False
         row = self._desk.row(unit)
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._desk.me
