@@ -102,3 +102,24 @@ def test_a_part_stays_that_is_started_while_instances_go_down(instances: int | N
     synodctl(world, "a", StartUnits(unit=u("top"), is_waiting=False))
     world.run(5 * SEC)
     assert [where(world, name) for name in ("db", "web", "top")] == ["", "", "a"]
+
+
+def test_what_is_upheld_comes_back_though_its_node_was_lost_in_its_stop() -> None:
+    world = cluster(on("db", "a", "b", prefer="b:100"), on("web", "c", upholds="db"))
+    world.run(1500 * MSEC)
+    synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
+    becomes(world, lambda: where(world, "db") == "b", "db is up")
+    world["b"].power_cut()
+    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
+    becomes(world, lambda: where(world, "db") == "a", "db is upheld")
+
+
+def test_what_nobody_needs_is_stopped_also_after_a_stop_that_was_overtaken() -> None:
+    world = cluster(on("db", "b", stops_when_unneeded=True))
+    world.run(1500 * MSEC)
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(SEC)
+    world["b"].kill_agent()
+    for word in (StopUnits, StartUnits):
+        synodctl(world, "a", word(unit=u("db"), is_waiting=False))
+    becomes(world, lambda: not where(world, "db"), "db is down")

@@ -64,7 +64,7 @@ class Expiry:
             yield word, spec.failure_expire_usec
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
-        has_been_up = row.has_been_up if spec.is_exclusive else row.is_seen_up
+        has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)
         is_idle = spec.stops_when_unneeded and row.is_wanted and has_been_up and row.kept is None
         if is_idle and not is_needed(self._desk.state.rows, self._desk.state.edges, row.unit):
             wish = Wish(

@@ -183,9 +183,11 @@ class Wishes:
             self.took_along(row, was_up=row.has_been_up)
 
     def vanished(self, row: Row) -> None:
-        """Hold what requires a unit that was to stop, and has crashed or gone with its node instead."""
+        """Draw the conclusions from a stop, if its unit has crashed or gone with its node instead."""
         if row.unit in row.take_stopped():
             self._hold(self._outliving(row), row)
+        if row.desired is Desired.STOPPED and not row.grants:
+            self._loosen(row)
 
     def stopped_along(self, row: Row) -> None:
         """Hold what goes down with a unit that is stopped."""
