@@ -67,6 +67,19 @@ def test_it_crashes_before_its_node_has_heard_of_the_stop(instances: int | None)
 
 
 @BOTH
+def test_its_node_has_stopped_it_for_want_of_a_lease_and_comes_back(instances: int | None) -> None:
+    world = running(instances, "b")
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run_until(lambda: not where(world, "db"), "b gives db up")
+    stop = world.synodctl("a", STOP)
+    world.run(100 * MSEC)
+    world.network.heal_all()
+    assert world.wait(stop).status == 0
+    becomes(world, lambda: not where(world, "web"), "web is down")
+    comes_back(world)
+
+
+@BOTH
 def test_its_last_instance_turns_out_to_be_gone(instances: int | None) -> None:
     world = running(instances, "b", db=None)
     world["b"].power_cut()

@@ -9,8 +9,9 @@ from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.command import Desired, Ending, GrantOrder, Observation, Observe, Plan
-from synod.model.rows import NodeRow, Row, barred
+from synod.model.command import Desired, Ending, GrantOrder, NodeState, Observation, Observe, Plan, Release
+from synod.model.recovery import went_with
+from synod.model.rows import Grant, NodeRow, Row, barred
 from synod.model.specs import SpecBook
 from synod.model.unit import DOWN_STATES, UP_STATES
 from synod.model.wishes import Wishes
@@ -38,6 +39,18 @@ def give(rows: Mapping[UnitName, Row], orders: Iterable[GrantOrder], index: int)
             row.grant(order, index)
             units[order.unit] = None
     return tuple(units)
+
+
+def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
+    """Take a grant that its node gives back."""
+    row.lose(grant, command.ending, command.reason)
+    row.observed[node.name] = "failed" if command.ending is Ending.FAILED else "inactive"
+    row.has_been_up = row.has_been_up or command.was_up
+    if command.ending is Ending.STOPPED:
+        went_with(row, grant, node)
+        # A node that was cut off has stopped it for its lease, with a barrier that has reached nobody.
+        if not command.is_unclean and node.state is not NodeState.LOST and node.since < row.revision:
+            row.take_stopped()
 
 
 def void(

@@ -50,7 +50,7 @@ from synod.model.command import (
     Turn,
     Wish,
 )
-from synod.model.grants import carry_out, give, observe, void
+from synod.model.grants import carry_out, give, observe, release, void
 from synod.model.recovery import (
     ask_again,
     forget,
@@ -58,7 +58,6 @@ from synod.model.recovery import (
     node_changed,
     note_failure,
     pause,
-    went_with,
 )
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.specs import Edges, SpecBook
@@ -388,11 +387,7 @@ class ClusterState:
             return Change(
                 refusal=f"'{command.node}' does not hold epoch {command.epoch} of '{command.unit}'"
             )
-        row.lose(grant, command.ending, command.reason)
-        if command.ending is Ending.STOPPED:
-            went_with(row, grant, self.nodes[command.node])
-        row.observed[command.node] = "failed" if command.ending is Ending.FAILED else "inactive"
-        row.has_been_up = row.has_been_up or command.was_up
+        release(row, grant, self.nodes[command.node], command)
         wishes = self._wishes(index)
         if row.desired is Desired.STARTED and command.ending is not Ending.STOPPED:
             is_upheld = wishes.is_upheld(row.unit)

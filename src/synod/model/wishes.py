@@ -168,8 +168,6 @@ class Wishes:
 
     def ended(self, row: Row, ending: Ending, *, has_run: bool, is_unclean: bool) -> None:
         """Draw the conclusions from the end of an instance, which has no grant any more."""
-        if ending is Ending.STOPPED and not is_unclean:
-            row.take_stopped()  # its barrier has seen to the rest
         if (has_run or is_unclean) and (ending is not Ending.STOPPED or row.desired is Desired.STOPPED):
             self.went_down(row, has_failed=ending is Ending.FAILED or is_unclean)
         if row.failure is not None and ending is Ending.FAILED and row.ends_when_failed:
