@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Random words on random units, typed twice: slowly, and in haste or while a node does not listen.
+"""Random words on random units, typed twice: slowly, and in haste or while a node is deaf or away.
 
 Only their order may matter. The storms cannot tell: that a unit stays down for good breaks no invariant.
 """
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
@@ -14,6 +14,7 @@ from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
+from synod.sim.world import World
 
 KEYS: Final = ("requires", "binds_to", "part_of", "wants")
 PLACES: Final = (("b", 1), ("c", 1), ("b", None), ("c", None), ("bc", None))
@@ -49,8 +50,7 @@ def invent(dice: Random) -> Story:
     )
 
 
-def tell(story: Story, *, is_slow: bool) -> list[str]:
-    """Return where each unit runs in the end."""
+def begin(story: Story) -> World:
     world = cluster(*story.specs)
     world.run(1500 * MSEC)
     for name in NAMES:
@@ -58,6 +58,12 @@ def tell(story: Story, *, is_slow: bool) -> list[str]:
     for name in story.up:
         synodctl(world, "a", StartUnits(unit=u(name), is_waiting=False))
     world.run(SLOW_USEC)
+    return world
+
+
+def tell(story: Story, *, is_slow: bool) -> list[str]:
+    """Return where each unit runs in the end."""
+    world = begin(story)
     if story.mishap == "late" and not is_slow:
         world.network.isolate(lambda name: name == "c", tuple(world.machines))
     elif story.mishap == "killed" and not is_slow:
@@ -74,3 +80,25 @@ def tell(story: Story, *, is_slow: bool) -> list[str]:
 def test_the_pace_of_words_does_not_matter(seed: int) -> None:
     story = invent(Random(f"{seed} {os.environ.get('SYNOD_SALT', '')}"))
     assert tell(story, is_slow=False) == tell(story, is_slow=True), story
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_nor_does_it_matter_that_a_node_was_away(seed: int) -> None:
+    """Two units only: a stop is not passed on by way of one that is down with its node."""
+    dice = Random(f"away {seed} {os.environ.get('SYNOD_SALT', '')}")
+    story = invent(dice)
+    words = [(word, pause) for word, pause in story.words if word.unit != u("top")]
+    story = replace(story, specs=story.specs[:2], up=list(NAMES[:2]), words=words[:2])
+    world, node = begin(story), story.specs[0].nodes[0]
+    if is_off := dice.random() < 0.6:
+        world[node].power_cut()
+    else:
+        world.network.isolate(lambda name: name == node, tuple(world.machines))
+    for word, _ in story.words:
+        world.run(dice.choice((0, 1, 3, 10)) * SEC)
+        assert synodctl(world, "a", word).status == 0
+    if is_off:
+        world[node].power_on()
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert [where(world, name) for name in NAMES] == tell(story, is_slow=True), (story, is_off)
