@@ -46,7 +46,9 @@ class Halts:
         elif left != lost or row.grants:
             where = [*left, *(grant.node for grant in row.grants.values())]
             self._lobby.show(one, f"{one.unit} is not down on {', '.join(where)} yet")
-        elif self._readiness.is_up(one.unit) or self._is_used(one.unit) or self._desk.now < one.news_until:
+        elif (user := self._user(one.unit)) is not None:
+            self._lobby.show(one, f"{user}, which needs {one.unit}, is not down yet")
+        elif self._readiness.is_up(one.unit) or self._desk.now < one.news_until:
             return
         elif lost:
             cure = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
@@ -65,12 +67,13 @@ class Halts:
         alive = (name for name in sorted(said) if not row.has_ended_on(name))
         return [name for name in alive if said[name] != UNHEARD or not barred(spec, nodes[name])]
 
-    def _is_used(self, unit: UnitName) -> bool:
-        """Whether something runs that needs a unit, and had run on after its end."""
+    def _user(self, unit: UnitName) -> UnitName | None:
+        """Name something that runs, needs a unit, and had run on after its end."""
         desk = self._desk
         users = map(desk.row, desk.state.edges.needed_by.get(unit, ()))
         held = (row for row in users if desk.holder(row.unit) == unit)
-        return any(row.is_seen_up or "deactivating" in row.observed.values() for row in held)
+        running = (row.unit for row in held if row.is_seen_up or "deactivating" in row.observed.values())
+        return next(running, None)
 
     def _end_overtaken(self, one: Waiting, row: Row) -> None:
         is_new = all(grant.epoch >= one.revision for grant in row.grants.values())
