@@ -89,6 +89,33 @@ def test_its_last_instance_turns_out_to_be_gone(instances: int | None) -> None:
     comes_back(world)
 
 
+@pytest.mark.parametrize("mishap", ["hang", "crash"])
+def test_its_last_instance_goes_down_unheard(mishap: str) -> None:
+    world = running(1, "b", db=None)
+    if mishap == "hang":
+        world["b"].reload(world["b"].specs | {u("own"): on("own", "b")})
+        world.run(SEC)
+        systemctl(world, "b", "start", "own")  # so that it has a lease to lose
+        world["b"].freeze_agent(3 * SEC)
+    else:
+        world["b"].kill_agent()
+        world["b"].services.crash(u("db"))
+    synodctl(world, "a", STOP)
+    becomes(world, lambda: not where(world, "web"), "web is down")
+    comes_back(world)
+
+
+def test_a_stop_says_which_dependant_it_waits_for() -> None:
+    world = running(1, "b")
+    behave(world, "web", stop_usec=5 * SEC)
+    world["b"].power_cut()
+    world.run(20 * SEC)
+    lines = list[str]()
+    world.say = lines.append
+    assert synodctl(world, "a", STOP).status == 0
+    assert any("web.service, which needs db.service, is not down yet" in line for line in lines)
+
+
 def test_the_loss_of_an_instance_that_was_started_since_is_no_stop() -> None:
     world = running(None, "b", db=None)
     synodctl(world, "a", STOP)

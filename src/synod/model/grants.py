@@ -48,9 +48,13 @@ def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
     row.has_been_up = row.has_been_up or command.was_up
     if command.ending is Ending.STOPPED:
         went_with(row, grant, node)
-        # A node that was cut off has stopped it for its lease, with a barrier that has reached nobody.
-        if not command.is_unclean and node.state is not NodeState.LOST and node.since < row.revision:
+        if not command.is_unclean and _was_heard(node, row):
             row.take_stopped()
+
+
+def _was_heard(node: NodeRow, row: Row) -> bool:
+    """Whether a node was there since the last word on a unit: else its barrier may have reached nobody."""
+    return node.state is not NodeState.LOST and node.since < row.revision
 
 
 def void(
@@ -84,7 +88,7 @@ def observe(
     for observation in command.observations:
         row = rows.get(observation.unit)
         if row is not None:
-            _note(row, wishes, command, observation)
+            _note(row, nodes, wishes, command, observation)
             _count_deeds(row, nodes)
             # Who did not know yet that its copy counts may have started it again since, and reports anew.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
@@ -96,7 +100,9 @@ def observe(
     return tuple(dict.fromkeys((*(one.unit for one in command.observations), *wishes.touched)))
 
 
-def _note(row: Row, wishes: Wishes, command: Observe, observation: Observation) -> None:
+def _note(
+    row: Row, nodes: Mapping[NodeName, NodeRow], wishes: Wishes, command: Observe, observation: Observation
+) -> None:
     """Of what runs everywhere, the end of the last instance and the start of the first count as words."""
     node, was_up, was_gone = command.node, row.is_seen_up, row.is_seen_gone
     if observation.deed is not None:
@@ -109,7 +115,11 @@ def _note(row: Row, wishes: Wishes, command: Observe, observation: Observation) 
     # That an instance is up which is about to be stopped must not release what that stop holds.
     is_behind = command.applied is not None and command.applied < row.revision
     is_going = observation.is_stopped or (is_behind and row.desired is Desired.STOPPED)
-    is_known = bool(row.take_stopped())  # what that stop has held may have been started since
+    is_known = node in row.stopping  # what that stop has held may have been started since
+    is_orderly = observation.active != "failed" and node in nodes and _was_heard(nodes[node], row)
+    if is_known and not is_orderly:
+        wishes.vanished(row)
+    row.take_stopped()
     if row.is_seen_up and not was_up and not is_going:
         wishes.came_up(row)
     elif was_up and not row.is_seen_up and observation.is_stopped and not is_known:
