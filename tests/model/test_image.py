@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A state and its image are one to every later command."""
 
-from dataclasses import replace
+from dataclasses import fields, replace
 from pathlib import Path
 
 import msgpack
@@ -15,6 +15,7 @@ from synod.model import command
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.command import Command, Desired, Ending, NodeState, Proof, RoleWish, TicketVerb
 from synod.model.image import Imager, decode_state, encode_state
+from synod.model.rows import Row
 from synod.model.shares import Share
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -168,6 +169,29 @@ def test_rows_that_a_removal_touches_and_does_not_tell_of_are_written_anew() -> 
     ):
         imager.applied(one, state.apply(one, state.applied + 1))
         assert imager.encode(state) == encode_state(state)
+
+
+def test_so_are_instances_that_a_stop_reaches_and_the_next_start() -> None:
+    state, imager = founded(), Imager()
+    (db, web, _), node = UNITS, NODES[0]
+    report = command.SpecReport(unit=web, spec=UnitSpec(unit=web, requires=(db,), instances=None))
+    seen = tuple(command.Observation(unit=unit, active="active") for unit in (db, web))
+    for one in (
+        *(command.ReportSpecs(node=name, reports=(report,)) for name in NODES),
+        command.Observe(node=node, observations=seen),
+        *(command.Wish(unit=db, desired=word, node=node) for word in (Desired.STOPPED, Desired.STARTED)),
+    ):
+        imager.applied(one, state.apply(one, state.applied + 1))
+        assert imager.encode(state) == encode_state(state)
+        assert bool(state.rows[web].stopping) is (state.rows[db].desired is Desired.STOPPED)
+
+
+def test_new_fields_of_a_row_go_last() -> None:
+    """Their order is the format; the file of the first version has only the first few."""
+    assert " ".join(field.name for field in fields(Row)).startswith(
+        "unit spec reports desired revision grants pin failure has_been_up setbacks homes observed found "
+        "kept held causes turn may_fail_back lacks is_paused awaited deeds done_for stopping"
+    )
 
 
 def test_a_big_state_is_prepared_some_rows_at_a_time() -> None:

@@ -89,8 +89,6 @@ class Row:
     """How many copies were granted in place while nobody has asked for the unit: no more are started."""
     held: dict[UnitName, int] = field(default_factory=dict)
     """Units with which it went down, and the last word on each then: with their start it comes back."""
-    stopping: dict[NodeName, UnitName] = field(default_factory=dict)
-    """Nodes on which it was up when a stop in the log reached it, and still is; and whose stop that was."""
     causes: tuple[UnitName, ...] = ()
     """Whose ends led to its start, the last one last; nobody's when somebody asked for it."""
     turn: Epoch | None = None
@@ -107,6 +105,8 @@ class Row:
     """Of what runs everywhere: where it has done its work, or was skipped, since it was asked for."""
     done_for: int | None = None
     """The revision for which those are enough."""
+    stopping: dict[NodeName, UnitName] = field(default_factory=dict)
+    """Nodes on which it was up when a stop in the log reached it, and still is; and whose stop that was."""
 
     def copy(self) -> "Row":
         """Return a row that shares nothing with this one that can be changed."""

@@ -116,8 +116,9 @@ class Wishes:
     def let_go(self, units: Collection[UnitName]) -> None:
         """Hold nothing any more that went down with units: their next end may be of another kind."""
         for row in self._fall(units, lambda _: True):
-            if row.stopping:
+            if any(other in units for other in row.stopping.values()):
                 row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
+                self.touched[row.unit] = None
             if any(other in units for other in row.held):
                 row.held = {other: revision for other, revision in row.held.items() if other not in units}
                 self.touched[row.unit] = None
@@ -148,9 +149,7 @@ class Wishes:
         self.touched[unit] = None
         if not is_called_off:
             self.stopped_along(row)
-            for one in self._fall([unit], _may_run):
-                if one is row or (one.spec is not None and not one.spec.is_exclusive):
-                    one.stopping |= {node: unit for node, seen in one.observed.items() if seen in UP_STATES}
+            self._note_stopping(row)
         self._loosen(row)
 
     # What happened
@@ -298,6 +297,13 @@ class Wishes:
         """Yield what goes down with units, though it could run without them; and with what ``passes``."""
         for row in self._fall(units, passes):
             yield from self._edges.stopped_with.get(row.unit, ())
+
+    def _note_stopping(self, row: Row) -> None:
+        """Note where a stop finds its unit up, and the instances that go down with that."""
+        for one in self._fall([row.unit], _may_run):
+            if one is row or (one.spec is not None and not one.spec.is_exclusive):
+                one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}
+                self.touched[one.unit] = None
 
     def _needing(self, row: Row) -> list[Row]:
         """List what may run and cannot do without a unit."""
