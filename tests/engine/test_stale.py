@@ -63,9 +63,8 @@ def test_a_start_counts_after_a_stop_that_its_node_has_missed(
     assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "b")
 
 
-@pytest.mark.parametrize("pause", PAUSES)
-def test_an_instance_starts_a_provider_whose_stop_its_node_has_missed(pause: int) -> None:
-    world = pair("c", everywhere="web")
+def check_start_after_a_missed_stop(world: World, pause: int) -> None:
+    """Stop db in the middle of its start, unheard by c, and start web there."""
     behave(world, "db", start_usec=2 * SEC)
     world.systemctl("a", "start", u("db"))
     world.run(100 * MSEC)
@@ -74,6 +73,11 @@ def test_an_instance_starts_a_provider_whose_stop_its_node_has_missed(pause: int
     call = start_on_c(world, "systemctl")
     heal(world, pause)
     assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "c")
+
+
+@pytest.mark.parametrize("pause", PAUSES)
+def test_an_instance_starts_a_provider_whose_stop_its_node_has_missed(pause: int) -> None:
+    check_start_after_a_missed_stop(pair("c", everywhere="web"), pause)
 
 
 @pytest.mark.parametrize("pause", PAUSES)
@@ -81,14 +85,7 @@ def test_an_instance_does_so_beside_its_wish_for_another_provider(pause: int) ->
     web = on("web", "c", requires="db cache", after="db cache", instances=None)
     world = cluster(on("db", "a"), on("cache", "b"), web)
     world.run(3 * SEC)
-    behave(world, "db", start_usec=2 * SEC)
-    world.systemctl("a", "start", u("db"))
-    world.run(100 * MSEC)
-    cut_off(world, "c")
-    synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
-    call = start_on_c(world, "systemctl")
-    heal(world, pause)
-    assert (call.status, where(world, "db"), where(world, "web")) == (0, "a", "c")
+    check_start_after_a_missed_stop(world, pause)
 
 
 def test_an_empty_entry_voids_no_plan() -> None:
