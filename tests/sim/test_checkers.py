@@ -476,7 +476,7 @@ def boots_over_what_was_said(patch: Patch) -> None:
 
 
 def takes_every_stop_for_a_wish(patch: Patch) -> None:
-    patch.setattr(Holds, "_is_said_here", lambda self, unit: True)
+    patch.setattr(Holds, "_is_said_here", lambda self, unit, **_: True)
     patch.setattr(Holds, "_is_ours", lambda self, unit: False)
 
 

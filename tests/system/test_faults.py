@@ -236,6 +236,24 @@ def test_a_hung_agent_is_restarted_and_touches_no_unit(running: Cluster) -> None
     running.ok("node2", "systemctl", "restart", "synod.service")
 
 
+@pytest.mark.parametrize(("verb", "desired"), [("stop", "stopped"), ("restart", "started")])
+def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
+    running: Cluster, verb: str, desired: str
+) -> None:
+    """The agent stops web itself when it wakes; PID 1 merges that with a stop, and replaces a restart."""
+    before, agent = lives(running), running.agent("node2")
+    # One command, for the fuse burns: 2 s are too many for the lease, and 5 s for the node.
+    hang = f"kill -STOP {agent}; systemctl --no-block {verb} web.service; sleep 2.3; kill -CONT {agent}"
+    running.ok("node2", "sh", "-c", hang)
+    running.wait(lambda: running.active("web.service") == [] or lives(running) != before, "web goes down")
+    running.settle()
+    running.wait(lambda: running.show("web.service")["desired"] == desired, f"web is {desired}")
+    if verb == "restart":
+        running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
+    assert running.show("web.service")["desired"] == desired
+    assert running.active("web.service") == ([] if verb == "stop" else ["node2"])
+
+
 def test_a_stopped_agent_is_unmanaged_and_its_units_run_on(running: Cluster) -> None:
     before = lives(running)
     running.ok("node2", "systemctl", "stop", "synod.service")

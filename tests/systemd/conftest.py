@@ -14,7 +14,8 @@ import pytest
 
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.systemd.bus import PROPERTIES, Bus
-from synod.systemd.manager import JOB, MANAGER, NAME, PATH, UNIT, Manager
+from synod.systemd.manager import Manager
+from synod.systemd.names import JOB, MANAGER, NAME, PATH, UNIT
 from synod.systemd.shim import Connection, Message, MessageType, Variant
 from synod.systemd.unitstate import unit_path
 

@@ -16,7 +16,7 @@ from synod.systemd.bus import (
     OverloadedError,
     Signal,
 )
-from synod.systemd.manager import MANAGER, NAME, PATH
+from synod.systemd.names import MANAGER, NAME, PATH
 
 
 class Counter:

@@ -7,7 +7,7 @@ from synod.base.errors import IndefiniteError, TimedOutError
 from synod.base.usec import Usec
 from synod.systemd.bus import CallError, NoSuchUnitError, NotConnectedError
 from synod.systemd.jobs import JOBS_OUTSTANDING_MAX
-from synod.systemd.manager import MANAGER, PATH
+from synod.systemd.names import MANAGER, PATH
 from synod.systemd.shim import Connection, Message, MessageType, Variant
 
 

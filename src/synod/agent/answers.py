@@ -146,12 +146,14 @@ class Answers:
                 await self._precedence.give_way()
                 return requests.Want(unit=unit)
             case "release":
+                since = await self._agent.jobs.stopping_since(hold_of(unit))
                 seen = await self._agent.jobs.read_surely(unit)
                 # Older news of the hold would say that it is up, as if it had come up again.
                 await self._agent.jobs.read_surely(hold_of(unit))
                 return requests.ReleaseHold(
-                    unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed
-                )
+                    unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
+                    since=since,
+                )  # fmt: skip
             case "reload":
                 return requests.PassReload(unit=unit)
             case "drain":

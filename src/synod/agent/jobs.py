@@ -10,6 +10,7 @@ import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Final
 
+from synod.agent.clock import from_monotonic
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -150,6 +151,16 @@ class JobRunner:
         while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (nobody tells)
             await asyncio.sleep(RECHECK_SEC)
         return seen
+
+    async def stopping_since(self, unit: UnitName) -> Usec | None:
+        """Say when a unit ceased to be active, however long PID 1 cannot be asked; None if it has not."""
+        while True:
+            try:
+                return from_monotonic(await self._manager.active_exit(unit))
+            except (IndefiniteError, NotConnectedError):
+                await asyncio.sleep(RECHECK_SEC)
+            except SynodError:
+                return None
 
     async def gated(self) -> list[UnitName]:
         """List the units whose gates run, or are about to; raises as Bus.call() does."""

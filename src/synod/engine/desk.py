@@ -100,8 +100,8 @@ class Desk:
         """Where on the tray the mere news of a commit lies, for each peer."""
         self._looks = self._jobs = 0
         self._starts, self._unasked, self._stops = (dict[int, UnitName]() for _ in range(3))
-        self._marked: dict[UnitName, None] = dict.fromkeys(stops)
-        """Units whose stop is the cluster's own doing, and nobody's wish."""
+        self._marked: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
+        """Units whose stop is the cluster's own doing, and nobody's wish; since when, the oldest first."""
 
     # Effects
 
@@ -134,7 +134,7 @@ class Desk:
     def stop(self, unit: UnitName) -> int:
         """Ask for a stop job of an annotated unit that is nobody's wish, and return its number."""
         if unit not in self._marked:
-            self._marked[unit] = None
+            self._marked[unit] = self.now
             self.put(MarkStop(unit=unit))
             self.touch([unit])
         job = self.run("stop", unit)
@@ -170,6 +170,11 @@ class Desk:
     def is_own_stop(self, unit: UnitName) -> bool:
         """Whether a unit's stop job is this node's own, or that of its agent before this one."""
         return unit in self._marked
+
+    @property
+    def stopping_since(self) -> Usec | None:
+        """When the oldest of those was asked for; 0 for one of an earlier agent, None without any."""
+        return next(iter(self._marked.values()), None)
 
     def report(self, message_id: MessageId, priority: int, text: str, unit: UnitName | None = None) -> None:
         """Write a journal record."""

@@ -35,6 +35,10 @@ class Felling:
         self._jobs[job], self._begun[provider] = provider, self._desk.now
         return job
 
+    def begun(self, provider: UnitName) -> Usec:
+        """Say when this agent last asked for that; 0 if it never has."""
+        return self._begun.get(provider, Usec(0))
+
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
         if job in self._jobs:

@@ -19,6 +19,7 @@ from synod.engine.desk import Desk
 from synod.engine.dues import Dues
 from synod.engine.effects import Reply
 from synod.engine.ends import Ends
+from synod.engine.initiative import Initiative
 from synod.engine.keeper import PRIORITY_WARNING, Keeper
 from synod.engine.memos import Memos
 from synod.engine.proposals import Proposals
@@ -51,6 +52,7 @@ class Holds:
         self._ends = ends
         self._dues = dues
         self._along = along
+        self._initiative = Initiative(desk, barriers.felling)
         said = (name for name, memo in memos.kept.items() if memo.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
@@ -73,7 +75,7 @@ class Holds:
 
     def ask(self, client: int, request: ReleaseHold) -> None:
         """Take a hold's question."""
-        is_ours = self._is_ours(request.unit)
+        is_ours = self._is_ours(request.unit) and not self._initiative.is_before_ours(request)
         if self._desk.may_judge:
             self._judge_stop(client, request, is_ours=is_ours)
         else:
@@ -123,7 +125,8 @@ class Holds:
             return
         is_wish = request.job == "stop" and not request.is_masked and not is_ours
         is_wish = is_wish and hold_of(unit) not in self._said
-        if is_wish and spec.is_exclusive and self._is_said_here(unit):
+        is_first = self._initiative.is_first(request)
+        if is_wish and spec.is_exclusive and self._is_said_here(unit, is_first=is_first):
             self._asking[client] = (unit, Usec(self._desk.now + COMMIT_USEC))
             self._commit(unit, self._desk.row(unit).revision, self._answered(client, unit))
         else:
@@ -145,6 +148,7 @@ class Holds:
         A start of the keeper's that leaves nothing behind is told by the unit's release.
         """
         self._dues.job_dropped(unit)
+        self._initiative.job_dropped(unit)
         is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
         if is_said and not self._desk.is_own_stop(unit):
             self._keeper.replaced[unit] = Usec(self._desk.now + COMMIT_USEC)
@@ -158,15 +162,20 @@ class Holds:
         """Whether this node stops a unit of its own accord."""
         return self._desk.is_own_stop(unit) or self._desk.yields(unit)
 
-    def _is_said_here(self, unit: UnitName) -> bool:
-        """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown."""
-        if self._desk.is_stopping or self._desk.is_leaving or self._judge.is_wished_down(unit):
-            return False
+    def _is_said_here(self, unit: UnitName, *, is_first: bool = False) -> bool:
+        """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown.
+
+        ``is_first`` says that it had begun before the cluster did anything (engine.initiative).
+        """
         row = self._desk.row(unit)
+        if self._desk.is_stopping or self._desk.is_leaving or row.desired is Desired.STOPPED:
+            return False
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._desk.me
         if row.grant_on(self._desk.me) is None and not has_ended_here:
             return False  # it is not this node's to stop
-        return not self._judge.is_stopped_by_a_dependency(unit)
+        grant = self._desk.grant(unit)
+        is_moved = grant is not None and grant.is_revoked
+        return is_first or not (is_moved or self._judge.is_stopped_by_a_dependency(unit))
 
     def _answered(self, client: int, unit: UnitName) -> Callable[[], None]:
         def answered() -> None:

@@ -4,6 +4,7 @@
 from dataclasses import dataclass
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.usec import Usec
 from synod.model.command import RoleWish, TicketVerb
 
 
@@ -38,6 +39,8 @@ class ReleaseHold:
     is_masked: bool = False
     has_failed: bool = False
     """Whether the unit is down already and is started again by its Restart=."""
+    since: Usec | None = None
+    """When the hold began to stop, or a later time; None when that is not known."""
 
     @property
     def is_restart(self) -> bool:

@@ -409,9 +409,3 @@ class Judge:
             return True
         ending = self._desk.ending  # an earlier agent may have begun this
         return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)
-
-    def is_wished_down(self, unit: UnitName) -> bool:
-        """Whether the cluster itself wants the unit down here."""
-        row = self._desk.row(unit)
-        grant = self._desk.grant(unit)
-        return row.desired is Desired.STOPPED or (grant is not None and grant.is_revoked)

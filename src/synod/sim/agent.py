@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Final, Protocol, assert_never
 
 from synod.base.ids import Index, NodeName, UnitName
-from synod.base.usec import USEC_PER_MSEC
+from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine import effects, events
 from synod.engine.node import Node
 from synod.engine.requests import LeaveForShutdown, PassReload, Place, ReleaseHold, Request, Unmanage, Want
@@ -242,8 +242,9 @@ class Agent:
             case "release":
                 seen = self.machine.services.show(subject)
                 request = ReleaseHold(
-                    unit=subject, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed
-                )
+                    unit=subject, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
+                    since=Usec(waiter.begun),
+                )  # fmt: skip
             case "reload":
                 request = PassReload(unit=subject)
             case _:

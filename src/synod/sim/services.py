@@ -354,7 +354,7 @@ class ServiceManager:
     def _wait(self, name: UnitName, verb: str) -> None:
         unit = self._unit(name)
         deadline = self._clock.now + unit.file.timeout_usec
-        waiter = unit.waiter = Waiter(name, verb, unit.file.subject, deadline)
+        waiter = unit.waiter = Waiter(name, verb, unit.file.subject, deadline, self._clock.now)
         self._watch(waiter)
         self._around.ask(waiter)
 

@@ -19,6 +19,7 @@ class Waiter:
     """place, want, release, reload or leave."""
     subject: UnitName
     deadline: int
+    begun: int = 0
     is_alive: bool = True
     shown: str = ""
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.systemd.bus import DAEMON_NAME, DAEMON_PATH, PROPERTIES, Bus
-from synod.systemd.manager import NAME, UNIT
+from synod.systemd.names import NAME, UNIT
 from synod.systemd.shim import AuthError, Connection, InvalidAddressError, Message, MessageType, plain
 from synod.systemd.unitstate import unit_path
 

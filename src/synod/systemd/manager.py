@@ -19,6 +19,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
 from synod.systemd.cgroup import GROUPED
 from synod.systemd.jobs import JobResult, Jobs
+from synod.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, UNIT
 from synod.systemd.observer import Observer
 from synod.systemd.pace import Pace
 from synod.systemd.rows import Rows
@@ -26,12 +27,6 @@ from synod.systemd.shim import plain
 from synod.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
 from synod.systemd.unitstate import unit_path as path_of
 from synod.systemd.watches import Watches
-
-NAME: Final = "org.freedesktop.systemd1"
-PATH: Final = "/org/freedesktop/systemd1"
-MANAGER: Final = NAME + ".Manager"
-UNIT: Final = NAME + ".Unit"
-JOB: Final = NAME + ".Job"
 
 RELOAD_TIMEOUT_USEC: Final = Usec(90 * USEC_PER_SEC)
 """daemon-reload blocks PID 1 for about 0.5 ms for each loaded unit, and generators may take their 90 s."""
@@ -44,14 +39,6 @@ DEFAULT_TARGET: Final = UnitName("default.target")
 
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-due@")
 """Our own, which are always there and go by no other name."""
-
-_MATCHES: Final = (
-    f"type='signal',sender='{DAEMON_NAME}',interface='{DAEMON_NAME}',member='NameOwnerChanged',arg0='{NAME}'",
-    # One rule instead of one per unit: dbus-daemon allows 512. This interface is two thirds of the signals.
-    f"type='signal',sender='{NAME}',interface='{PROPERTIES}',member='PropertiesChanged',arg0='{UNIT}'",
-    *(f"type='signal',sender='{NAME}',interface='{MANAGER}',member='{member}'"
-      for member in ("JobNew", "JobRemoved", "Reloading", "StartupFinished")),
-)  # fmt: skip
 
 _logger = logging.getLogger(__name__)
 
@@ -73,7 +60,7 @@ class Manager:
         self._needs_resync = False
         self._is_boot_over = False
         self._is_stopping = False
-        bus.add_listener(self, _MATCHES)
+        bus.add_listener(self, MATCHES)
 
     async def run(self) -> None:
         """Serve until cancelled. The bus is run by its owner."""
@@ -138,6 +125,10 @@ class Manager:
     async def main_pid(self, service: UnitName) -> int:
         """Return the main process of a service; 0 when there is none."""
         return int(await self._property(path_of(service), f"{NAME}.Service", "MainPID"))
+
+    async def active_exit(self, unit: UnitName) -> int:
+        """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
+        return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))
 
     async def unit_state(self, unit: UnitName) -> UnitState:
         """Return the state of a unit, loading it when needed; ``load_state`` tells whether it exists."""

@@ -1,0 +1,120 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A stop that an agent hears of late is an administrator's, whatever reasons the agent has found by then."""
+
+from dataclasses import replace
+
+import pytest
+from scenario import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u, where
+
+from synod.base.ids import NodeName
+from synod.base.usec import Usec
+from synod.engine.desk import Desk
+from synod.engine.felling import Felling
+from synod.engine.initiative import Initiative
+from synod.engine.requests import MoveTo, ReleaseHold, RestartUnits, StartUnits
+from synod.model.command import Desired
+from synod.model.unit import LocalUnit, bound_of, mirror_of
+from synod.sim.world import World
+
+KEYS = pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
+PROVIDER = LocalUnit(unit=u("db"), active="active")
+BOUND = LocalUnit(unit=bound_of(u("db")), active="active")
+
+
+def running(key: str, home: str) -> World:
+    """Return a cluster with db on its home, and web on c."""
+    web = on("web", "b", "c", prefer="c:100", after="db", **{key: "db"})
+    world = cluster(on("db", home), web)
+    world.run(1500 * MSEC)
+    for name in ("db", "web"):
+        assert synodctl(world, "a", StartUnits(unit=u(name), is_waiting=True)).status == 0
+    world.run(SEC)
+    assert where(world, "web") == "c"
+    return world
+
+
+def stays_stopped(world: World) -> None:
+    world.run(15 * SEC)
+    assert (where(world, "web"), row(world, "web").desired) == ("", Desired.STOPPED)
+    assert where(world, "db")
+
+
+def comes_back(world: World) -> None:
+    world.run(15 * SEC)
+    assert where(world, "web")
+    assert where(world, "db")
+
+
+@KEYS
+@pytest.mark.parametrize("home", "bc")
+@pytest.mark.parametrize("typed_at", [100, 2400])
+def test_the_lease_runs_out_while_the_agent_hangs(key: str, home: str, typed_at: int) -> None:
+    world = running(key, home)
+    world["c"].freeze_agent(2500 * MSEC)
+    world.run(typed_at * MSEC)
+    assert world.wait(world.systemctl("c", "stop", u("web"))).status == 0
+    stays_stopped(world)
+
+
+@KEYS
+@pytest.mark.parametrize("absence", ["hang", "death"])
+@pytest.mark.parametrize("mishap", ["restart", "crash", "move"])
+def test_the_cluster_finds_a_reason_meanwhile(key: str, absence: str, mishap: str) -> None:
+    world = running(key, "b")
+    behave(world, "db", start_usec=2 * SEC)
+    if absence == "hang":
+        world["c"].freeze_agent(SEC)
+    else:
+        world["c"].kill_agent()
+    if mishap == "crash":
+        world["b"].services.crash(u("db"))
+    else:
+        words = {"move": MoveTo(unit=u("web"), node="b"), "restart": RestartUnits(unit=u("db"))}
+        world.synodctl("a", words[mishap])
+    world.run(50 * MSEC)
+    assert world.wait(world.systemctl("c", "stop", u("web"))).status == 0
+    stays_stopped(world)
+
+
+@KEYS
+@pytest.mark.parametrize("home", "bc")
+def test_a_restart_that_gives_way_to_the_agents_stop_is_no_stop(key: str, home: str) -> None:
+    world = running(key, home)
+    world["c"].freeze_agent(2500 * MSEC)
+    world.run(2400 * MSEC)
+    world.systemctl("c", "restart", u("web"))
+    comes_back(world)
+
+
+@pytest.mark.parametrize(
+    ("cause", "is_first"),
+    [
+        ("none", True),
+        ("a later stop of any unit", True),
+        ("an earlier stop of any unit", False),
+        ("a stop of an earlier agent", False),
+        ("a later stop of its bound target", True),
+        ("an earlier stop of a mirror", False),
+        ("its bound target is down", False),
+        ("its provider has failed here", False),
+        ("somebody stops its provider here", False),
+        ("a later stop of its provider", True),
+    ],
+)
+def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -> None:
+    """The simulator's units have no keys in [Unit], and their files are never older than their specs."""
+    stops = (u("other"),) if "earlier agent" in cause else ()
+    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False, stops=stops)
+    felling, desk.specs = Felling(desk), {u("web"): BOUND_WEB}
+    desk.now = Usec(10 * SEC + (MSEC if "later" in cause else -MSEC))
+    desk.note(replace(BOUND, active="inactive") if "bound target" in cause else BOUND)
+    desk.note(replace(PROVIDER, job="stop") if "its provider" in cause else PROVIDER)
+    if "failed" in cause:
+        desk.note(replace(PROVIDER, active="failed"))
+    if cause.endswith(("of any unit", "of its provider")):
+        desk.stop(u("other" if "any" in cause else "db"))
+    if cause.endswith(("of a mirror", "of its bound target")):
+        felling.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit)
+    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(10 * SEC))
+    assert Initiative(desk, felling).is_first(question) is is_first
+    assert not Initiative(desk, felling).is_first(replace(question, since=None))
