@@ -13,11 +13,11 @@ from synod.engine.messages import Barrier, BarrierDone, Direct, Order, OrderDone
 from synod.engine.waiting import Waiting
 from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState, RoleWish
+from synod.model.falls import holder
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit import LocalUnit, hold_of
-from synod.model.wishes import holder
 
 NO_UNIT: Final = UnitName("")
 """Of alarms that are about a node."""

@@ -18,11 +18,12 @@ from synod.engine.unsaid import Unsaid
 from synod.engine.verdict import Judge
 from synod.engine.waiting import NEVER, Waiting
 from synod.model.command import Desired, Wish
+from synod.model.falls import holder
 from synod.model.recovery import is_held_up
 from synod.model.rows import barred
 from synod.model.state import Change
 from synod.model.tickets import lack
-from synod.model.wishes import holder, pulled_in
+from synod.model.wishes import pulled_in
 
 
 class Wishing:

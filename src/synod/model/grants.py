@@ -111,6 +111,8 @@ def _note(
         row.deeds.pop(node, None)  # not for "inactive": a new agent knows no more than that
     row.observed[node] = observation.active
     if row.spec is None or row.spec.is_exclusive:
+        if row.is_seen_up and not was_up:
+            wishes.serves(row)
         return
     # That an instance is up which is about to be stopped must not release what that stop holds.
     is_behind = command.applied is not None and command.applied < row.revision

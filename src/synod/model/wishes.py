@@ -8,19 +8,18 @@ Law 3: what follows from an end comes to an end itself. A circle of OnFailure= a
        CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
 """
 
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.model.command import Desired, Ending
+from synod.model.falls import Rows, fall, holder, is_left_without, may_run, spared
 from synod.model.rows import Row
 from synod.model.specs import Edges
 from synod.model.unit import UP_STATES
 
 CIRCLES_MAX: Final = 5
 """How often the end of a unit may lead to its own start; StartLimitBurst= has the same default."""
-
-Rows = Mapping[UnitName, Row]
 
 
 def pulled_in(rows: Rows, unit: UnitName) -> list[UnitName]:
@@ -40,35 +39,6 @@ def is_stopped_since(rows: Rows, unit: UnitName, entry: int) -> bool:
     """Whether a start of the unit would undo a stop that came after an entry of the log."""
     reached = (rows[name] for name in pulled_in(rows, unit))
     return any(row.desired is Desired.STOPPED and row.revision > entry for row in reached)
-
-
-def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
-    """Name a unit with which this one went down, and is to come back; ``but`` are items of Row.held."""
-    row = rows.get(unit)
-    if row is None or not row.held:
-        return None
-    causes = (item for item in row.held.items() if item not in but)
-    return next((name for name, revision in causes if _is_still_down(rows[name], revision)), None)
-
-
-def _is_still_down(row: Row, revision: int) -> bool:
-    """Whether nobody has started a unit again; what runs everywhere may be started without a word here.
-
-    A later word need not be a start: there are moves, second stops, and tickets that are taken away.
-    """
-    is_free = row.spec is not None and not row.spec.is_exclusive
-    has_failed = row.failure is not None and not row.is_done
-    stays_down = row.desired is Desired.STOPPED or has_failed or (is_free and bool(row.lacks))
-    return (row.revision == revision or stays_down) and not (is_free and row.is_seen_up)
-
-
-def _may_run(row: Row) -> bool:
-    """Whether a stop goes on by way of a unit: PID 1 drops the job of one that is down, and what follows.
-
-    An instance of what runs everywhere that the log does not know to be up holds its companions by itself,
-    with the news of its stop.
-    """
-    return row.is_wanted if row.spec is not None and row.spec.is_exclusive else row.is_seen_alive
 
 
 def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
@@ -115,14 +85,23 @@ class Wishes:
 
     def let_go(self, units: Collection[UnitName]) -> None:
         """Hold nothing any more that went down with units: their next end may be of another kind."""
-        for row in self._fall(units, lambda _: True):
+        for row in fall(self._rows, self._edges, units, lambda _: True, is_choosy=False):
             if any(other in units for other in row.stopping.values()):
                 row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
                 self.touched[row.unit] = None
-            if any(other in units for other in row.held):
-                row.held = {other: revision for other, revision in row.held.items() if other not in units}
-                self.touched[row.unit] = None
-                self._uphold_anew(row)
+            self._release(row, [other for other in row.held if other in units])
+        self._spare(units)
+
+    def _spare(self, units: Iterable[UnitName]) -> None:
+        """Hold nothing any more for the want of a provider if it will have one by these units."""
+        for row, causes in spared(self._rows, self._edges, units):
+            self._release(row, causes)
+
+    def _release(self, row: Row, causes: list[UnitName]) -> None:
+        if causes:
+            row.held = {other: revision for other, revision in row.held.items() if other not in causes}
+            self.touched[row.unit] = None
+            self._uphold_anew(row)
 
     def make_way(self, units: Iterable[UnitName]) -> None:
         """Stop what conflicts with units that are to start."""
@@ -160,6 +139,12 @@ class Wishes:
         self._uphold_anew(row)
         self.settle()
 
+    def serves(self, row: Row) -> None:
+        """Draw the conclusions from a unit that is up, for what needs one of several."""
+        users = (self._rows[name].spec for name in self._edges.needed_by.get(row.unit, ()))
+        self._spare([spec.unit for spec in users if spec is not None and row.unit in spec.requires_any])
+        self.settle()
+
     def went_down(self, row: Row, *, has_failed: bool) -> None:
         """Start what a unit's end asks for, also when the unit is started again."""
         if row.spec is not None:
@@ -188,7 +173,7 @@ class Wishes:
 
     def stopped_along(self, row: Row) -> None:
         """Hold what goes down with a unit that is stopped."""
-        self._hold(self._companions([row.unit], _may_run), row)
+        self._hold(self._companions([row.unit], may_run), row)
 
     def took_along(self, row: Row, *, was_up: bool) -> None:
         """Hold what goes down with a unit that has failed, and that nobody but an administrator starts.
@@ -204,9 +189,9 @@ class Wishes:
                 continue
             if name in self._edges.stopped_with.get(row.unit, {}):
                 first.append(name)
-            if _may_run(other):
+            if may_run(other):
                 running.append(name)
-        self._hold((*first, *self._companions(running, _may_run)), row)
+        self._hold((*first, *self._companions(running, may_run)), row)
 
     def settle(self) -> None:
         """Stop what nobody needs any more, and start what is upheld."""
@@ -282,33 +267,22 @@ class Wishes:
 
     # What a stop reaches
 
-    def _fall(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[Row]:
-        """Yield units, and what goes down with them at any remove and ``passes``."""
-        queue, edges = list(units), self._edges
-        seen = dict.fromkeys(queue)
-        for current in queue:
-            yield self._rows[current]
-            for name in (*edges.stopped_with.get(current, ()), *edges.needed_by.get(current, ())):
-                if name not in seen and name in self._rows and passes(self._rows[name]):
-                    seen[name] = None
-                    queue.append(name)
-
     def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
         """Yield what goes down with units, though it could run without them; and with what ``passes``."""
-        for row in self._fall(units, passes):
+        for row in fall(self._rows, self._edges, units, passes):
             yield from self._edges.stopped_with.get(row.unit, ())
 
     def _note_stopping(self, row: Row) -> None:
         """Note where a stop finds its unit up, and the instances that go down with that."""
-        for one in self._fall([row.unit], _may_run):
+        for one in fall(self._rows, self._edges, [row.unit], may_run):
             if one is row or (one.spec is not None and not one.spec.is_exclusive):
                 one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}
                 self.touched[one.unit] = None
 
     def _needing(self, row: Row) -> list[Row]:
         """List what may run and cannot do without a unit."""
-        users = filter(_may_run, (self._rows[name] for name in self._edges.needed_by.get(row.unit, ())))
-        return [one for one in users if one.spec is not None and row.unit in one.spec.needed]
+        users = filter(may_run, (self._rows[name] for name in self._edges.needed_by.get(row.unit, ())))
+        return [one for one in users if is_left_without(self._rows, one, row)]
 
     def _outliving(self, row: Row) -> list[UnitName]:
         """Name what runs on without a unit that it requires."""

@@ -13,12 +13,12 @@ from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.attributes import INFINITY
 from synod.model.command import NodeState, RoleWish
+from synod.model.falls import holder
 from synod.model.room import Use
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
-from synod.model.wishes import holder
 from synod.planner import remedies
 from synod.planner.board import Board
 from synod.planner.constraints import awaited, is_at, makes_room

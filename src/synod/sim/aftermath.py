@@ -11,10 +11,10 @@ from synod.engine.prospect import Prospect
 from synod.engine.requests import Drain, PauseAll
 from synod.model import adoption
 from synod.model.command import Desired
+from synod.model.falls import holder
 from synod.model.rows import Row
 from synod.model.state import ClusterState
 from synod.model.unit import UP_STATES
-from synod.model.wishes import holder
 from synod.sim.checkers import is_active
 from synod.sim.violation import StuckError, ViolationError
 from synod.sim.world import World

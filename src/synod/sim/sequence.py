@@ -11,8 +11,8 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.effects import Effect
+from synod.model.falls import holder
 from synod.model.unit import DOWN_JOBS, hold_of, subject_of
-from synod.model.wishes import holder
 from synod.sim.agent import Agent
 from synod.sim.checkers import NEWS_USEC, STILL_USEC, Checker, Machines, is_active
 from synod.sim.clock import Clock

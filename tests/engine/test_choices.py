@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""RequiresAny=: a stop goes on to the unit, and to its parts, only from the last of its providers."""
+
+import pytest
+from scenario import SEC, Order, becomes, cluster, on, synodctl, u, where
+
+from synod.engine.requests import StartUnits, StopUnits
+from synod.sim.world import World
+
+KINDS = pytest.mark.parametrize(("users", "providers"), [(1, 1), (1, None), (None, 1), (None, None)])
+
+
+def running(users: int | None, providers: int | None) -> World:
+    """Return a cluster in which web, with its part, needs one or two; each of those stands on a disk."""
+    world = cluster(
+        on("disk1", "a"), on("one", "b", instances=providers, requires="disk1", after="disk1"),
+        on("disk2", "a"), on("two", "a", instances=providers, requires="disk2", after="disk2"),
+        on("web", "c", instances=users, requires_any="one two"),
+        on("part", "c", instances=users, part_of="web", after="web"),
+    )  # fmt: skip
+    world.run(2 * SEC)
+    say(world, "start", "web", "part")
+    return world
+
+
+def say(world: World, verb: str, *names: str) -> None:
+    for name in names:
+        request = (StartUnits if verb == "start" else StopUnits)(unit=u(name), is_waiting=False)
+        assert synodctl(world, "a", request).status == 0
+    world.run(SEC)
+
+
+def are(world: World, node: str) -> None:
+    becomes(world, lambda: where(world, "web") == where(world, "part") == node, f"both are on '{node}'")
+
+
+@KINDS
+@pytest.mark.parametrize("name", ["one", "disk1"])
+def test_the_stop_of_one_provider_does_not_touch_a_part(
+    users: int | None, providers: int | None, name: str
+) -> None:
+    world = running(users, providers)
+    order = Order(world)
+    say(world, "stop", name)
+    assert not where(world, "one")
+    assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
+
+
+@KINDS
+@pytest.mark.parametrize("stopped", ["one two", "one disk2", "disk1 two", "disk1 disk2"])
+@pytest.mark.parametrize("is_at_once", [False, True])
+def test_all_comes_back_with_either(
+    users: int | None, providers: int | None, stopped: str, is_at_once: bool
+) -> None:
+    world = running(users, providers)
+    for first in stopped.split():
+        for names in [stopped.split()] if is_at_once else [[name] for name in stopped.split()]:
+            say(world, "stop", *names)
+        are(world, "")
+        say(world, "start", first)
+        are(world, "c")
+
+
+@KINDS
+@pytest.mark.parametrize("seconds", [0, 20], ids=["online", "fenced"])
+@pytest.mark.parametrize("started", ["one", "two"])
+def test_the_last_provider_is_stopped_when_its_node_is_gone(
+    users: int | None, providers: int | None, seconds: int, started: str
+) -> None:
+    world = running(users, providers)
+    say(world, "stop", "two")
+    world["b"].power_cut()
+    world.run(seconds * SEC)
+    assert where(world, "web") == "c"
+    say(world, "stop", "one")
+    world["b"].power_on_later(15 * SEC)
+    are(world, "")
+    world.run(20 * SEC)
+    say(world, "start", started)
+    are(world, "c")
+
+
+@KINDS
+def test_a_provider_that_is_gone_is_stopped_while_another_serves(
+    users: int | None, providers: int | None
+) -> None:
+    world = running(users, providers)
+    order = Order(world)
+    world["b"].power_cut()
+    world.run(20 * SEC)
+    say(world, "stop", "one")
+    assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
+
+
+@pytest.mark.parametrize("users", [1, None])
+def test_a_second_stop_of_one_provider_while_the_other_waits_for_recovery(users: int | None) -> None:
+    world = running(users, 1)
+    say(world, "stop", "two")
+    order = Order(world)
+    world["b"].power_cut()
+    world.run(20 * SEC)
+    say(world, "stop", "two")
+    assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
