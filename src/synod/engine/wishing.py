@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The wish behind a client's question (safety rule 6.1): whether the log needs it, and when it is said."""
 
+from collections.abc import Sequence
 from typing import Final
 
 from synod.base.exits import ExitStatus
@@ -21,6 +22,7 @@ from synod.model.command import Desired, Wish
 from synod.model.falls import holder
 from synod.model.recovery import is_held_up
 from synod.model.rows import barred
+from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
 from synod.model.wishes import pulled_in
@@ -103,7 +105,7 @@ class Wishing:
             one.overrules = self._desk.row(request.unit).revision
             if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
                 return self._propose(one, [request.unit], Desired.STARTED)
-            return self._say_if_needed(one, spec.pulled_in)
+            return self._say_if_needed(one, spec.pulled_in, self._lacking(spec))
         known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
         is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
         # What a new agent has replayed so far may be of long ago.
@@ -111,8 +113,10 @@ class Wishing:
             return self._propose(one, [request.unit], Desired.STARTED)
         return self._say_if_needed(one, (request.unit,))
 
-    def _say_if_needed(self, one: Waiting, units: tuple[UnitName, ...]) -> None:
-        idle = dict.fromkeys(filter(self._is_idle, units))
+    def _say_if_needed(
+        self, one: Waiting, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
+    ) -> None:
+        idle = dict.fromkeys((*lacking, *filter(self._is_idle, units)))
         self.unsaid.enter(one, [name for name in units if name not in idle])
         if idle or not isinstance(one.request, StartUnits):  # synodctl has the log's word, or none
             self._propose(one, list(idle), Desired.STARTED)
@@ -142,7 +146,19 @@ class Wishing:
             )
             if is_idle or holder(rows, name) is not None or self._proposals.wished(name) is Desired.STOPPED:
                 return True
+            if row.spec is not None and self._lacking(row.spec):
+                return True
         return False
+
+    def _lacking(self, spec: UnitSpec) -> list[UnitName]:
+        """Name what runs everywhere and is up, but not as often, or not where, a unit needs it."""
+        desk, is_placed = self._desk, bool(self._desk.row(spec.unit).grants)
+        named = (*(share.unit for share in spec.shares), *spec.colocate_with)
+        free = (name for name in named if name in spec.pulled_in and not desk.is_exclusive(name))
+        return [
+            name for name in free
+            if not self._readiness.serves(name, spec) or (name in spec.colocate_with and not is_placed)
+        ]  # fmt: skip
 
     def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
         if not units:

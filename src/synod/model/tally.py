@@ -29,8 +29,10 @@ class Tally:
     was_unclean: bool = False
     """Whether it was left failed when it went down last: in a restart only a signal shows that."""
 
-    def read(self, active: str) -> None:
-        """Take the ActiveState that was read; a signal may be newer."""
+    def read(self, active: str, job: str = "") -> None:
+        """Take the ActiveState that was read, and the type of the job; a signal may be newer."""
+        if job == "start" and active in DOWN_STATES and not self.is_alive and not self.has_risen:
+            self.has_begun = False  # that was the run which the first half of a restart has ended
         if self.is_alive is None:
             self.is_alive = active not in DOWN_STATES
             self.has_begun = self.has_sunk = active == "deactivating"  # no condition has skipped that

@@ -193,7 +193,7 @@ class Watches:
         state = await self._read(watch.unit)
         if self._watches.get(watch.unit) is not watch:
             return
-        tally.read(state.active_state)
+        tally.read(state.active_state, state.job_type)
         if state.active_state == "inactive":
             state = replace(state, condition_result=tally.has_run, has_worked=tally.has_worked)
         elif tally.jobs_done or tally.was_unclean:

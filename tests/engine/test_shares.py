@@ -1,0 +1,44 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A provider with Instances=all that is up, but not as often or not where a unit means it."""
+
+import pytest
+from scenario import SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
+
+from synod.config.terms import parse_share
+from synod.engine.requests import StartUnits, StopUnits
+
+MEANINGS = {
+    "db+2": {"shares": (parse_share("", u("db"), "2"),)},
+    "b/db": {"shares": (parse_share("b", u("db"), ""),)},
+    "beside": {"colocate_with": "db"},
+}
+
+
+@pytest.mark.parametrize(
+    ("meaning", "instances"), [("db+2", 1), ("db+2", None), ("b/db", 1), ("b/db", None), ("beside", 1)]
+)
+@pytest.mark.parametrize("by", ["systemctl", "synodctl"])
+def test_a_start_starts_the_instance_that_is_missing(meaning: str, instances: int | None, by: str) -> None:
+    web = on("web", "b", instances=instances, requires="db", after="db", **MEANINGS[meaning])
+    world = cluster(on("db", "a", "b", instances=None), web)
+    start = StartUnits(unit=u("web"), is_waiting=True)
+    assert synodctl(world, "c", start).status == 0
+    systemctl(world, "b", "stop", "db")
+    becomes(world, lambda: (where(world, "db"), where(world, "web")) == ("a", ""), "web is down")
+    call = systemctl(world, "b", "start", "web") if by == "systemctl" else synodctl(world, "c", start)
+    assert (call.status, where(world, "db"), where(world, "web")) == (0, "ab", "b")
+
+
+@pytest.mark.parametrize("late", ["the second instance", "another unit"])
+def test_the_second_half_of_a_restart_finds_the_gate_closed(late: str) -> None:
+    """It was open when it was asked; the await is content with db, and not the unit."""
+    is_share = late == "the second instance"
+    web = on("web", "c", instances=None, wants="db", after="db disk", **MEANINGS["db+2"] if is_share else {})
+    world = cluster(on("db", "a", "b", instances=None, wants="disk"), on("disk", "a"), web)
+    assert synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True)).status == 0
+    for name in ("db", "disk"):
+        assert synodctl(world, "a", StopUnits(unit=u(name), is_waiting=True)).status == 0
+    behave(world, "db" if is_share else "disk", "a", start_usec=2 * SEC)
+    world.run(SEC)
+    assert systemctl(world, "c", "restart", "web").status == 0
+    becomes(world, lambda: where(world, "web") == "c", "web is back")
