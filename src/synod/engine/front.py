@@ -263,7 +263,8 @@ class Front:
             self._commit(client, command)
 
     def look(self) -> None:
-        """Commit what had to wait: for a majority, for a node's loss, or for a name."""
+        """Go on with what had to wait: for a majority, for a node's loss, for a name, or for an answer."""
+        self._orders.look()
         self._admit()
         for client, request in list(self._confirming.items()):
             row = self._desk.state.nodes.get(request.node)

@@ -16,12 +16,14 @@ from synod.engine.desk import Desk
 from synod.engine.effects import Reply
 from synod.engine.messages import Order, OrderDone
 from synod.engine.readiness import Readiness
+from synod.model.command import NodeState
 
 PATIENCE_USEC: Final = Usec(120 * USEC_PER_SEC)
 """Longer than the 90 s that PID 1 gives a start or a stop."""
 WITH: Final = "reload-with"
 """The verb of a reload that was passed on: it matters to nobody whether it succeeds."""
 VERBS: Final = ("restart", "reload", WITH)
+_GONE: Final = (NodeState.LOST, NodeState.FENCED, NodeState.LEFT)
 
 
 @dataclass(slots=True)
@@ -41,6 +43,9 @@ class _Given:
     missing: dict[NodeName, None] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
     round: _Round | None = None
+    cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
+    """Nodes to which there has been no stream since, with their agents then: only those can answer."""
+    silent: list[NodeName] = field(default_factory=list)
 
 
 class Orders:
@@ -132,14 +137,33 @@ class Orders:
         del given.missing[peer]
         if message.result != "done":
             given.failures.append(f"{peer}: {message.result}")
-        if not given.missing:
-            del self._given[message.order]
-            text = (
-                f"{given.verb} of {given.unit} failed ({'; '.join(given.failures)})"
-                if given.failures
-                else ""
-            )
-            self._end(given, ExitStatus.FAILURE if given.failures else ExitStatus.SUCCESS, text)
+        self._conclude(message.order)
+
+    def look(self) -> None:
+        """Wait no longer for a node that is lost, or whose agent is not the one that had the order."""
+        desk = self._desk
+        for number, given in list(self._given.items()):
+            for node in [node for node in given.missing if node != desk.me]:
+                agent, row = self._readiness.agent_of(node), desk.state.nodes.get(node)
+                if node not in desk.connected and agent is not None:
+                    given.cut_off.setdefault(node, agent)
+                is_gone = not desk.is_near(node) and (row is None or row.state in _GONE)
+                if is_gone or given.cut_off.get(node, agent) != agent:
+                    del given.missing[node]
+                    given.silent.append(node)
+            self._conclude(number)
+
+    def _conclude(self, number: int) -> None:
+        given = self._given[number]
+        if given.missing:
+            return
+        del self._given[number]
+        unit, verb, failures, nodes = given.unit, given.verb, given.failures, ", ".join(given.silent)
+        texts = [f"{verb} of {unit} failed ({'; '.join(failures)})"] if failures else []
+        if nodes:
+            texts.append(f"no answer from {nodes}; whether {unit} was {verb}ed there is unknown")
+        known = ExitStatus.FAILURE if failures else ExitStatus.SUCCESS
+        self._end(given, ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
 
     def _end(self, given: _Given, status: ExitStatus, text: str) -> None:
         if given.round is None:
@@ -155,7 +179,6 @@ class Orders:
         """Report what was not answered in time as unknown."""
         for number, given in list(self._given.items()):
             if given.deadline <= self._desk.now:
-                del self._given[number]
-                nodes = ", ".join(given.missing)
-                text = f"no answer from {nodes}; whether {given.unit} was {given.verb}ed there is unknown"
-                self._end(given, ExitStatus.OUTCOME_UNKNOWN, text)
+                given.silent += given.missing
+                given.missing.clear()
+                self._conclude(number)

@@ -157,6 +157,11 @@ class Readiness:
         """Whether a peer has told of its units by a way that is still there, and so can answer a barrier."""
         return peer in self._fresh
 
+    def agent_of(self, peer: NodeName) -> tuple[str, int] | None:
+        """Return the incarnation and the agent of a peer that has spoken last; None if none has."""
+        voice = self._voices.get(peer)
+        return (voice.boot, voice.agent) if voice is not None else None
+
     def run_of(self, unit: UnitName) -> Epoch:
         """Return the epoch of the only copy of a unit, by a word that is not old; else EPOCH_NONE.
 

@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""An order is waited for as long as its answer can come, and no longer."""
+
+import pytest
+from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
+
+from synod.base.exits import ExitStatus
+from synod.engine.requests import RestartUnits, StartUnits
+from synod.sim.world import Call, World
+
+
+def restarting() -> tuple[World, Call]:
+    """Return a cluster in which db is being restarted on b, in 3 s, and on c, in 20 s."""
+    world = cluster(on("db", "b", "c", instances=None))
+    synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
+    world.run(2 * SEC)
+    behave(world, "db", "b", start_usec=3 * SEC)
+    behave(world, "db", "c", start_usec=20 * SEC)
+    call = world.synodctl("a", RestartUnits(unit=u("db")))
+    world.run(100 * MSEC)
+    return world, call
+
+
+@pytest.mark.parametrize("mishap", ["kill_agent", "power_cut"])
+def test_no_answer_can_come_from_one_node_and_the_other_is_waited_for(mishap: str) -> None:
+    world, call = restarting()
+    getattr(world["b"], mishap)()
+    assert world.wait(call, 25 * SEC).status == ExitStatus.OUTCOME_UNKNOWN
+    assert "c" in where(world, "db")
+
+
+def test_a_stream_that_is_reset_loses_no_order() -> None:
+    world, call = restarting()
+    world.network.cut("a", "b")
+    world.run(1500 * MSEC)
+    world.network.heal_all()
+    assert world.wait(call, 25 * SEC).status == ExitStatus.SUCCESS
