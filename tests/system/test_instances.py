@@ -1,7 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Dependencies that go by the states of a unit, which differ with systemd's version, and not by a grant."""
 
+from base64 import b64decode
+
 import pytest
+
+from synod.base.ids import UnitName
+from synod.model.image import decode_state
 
 from .conftest import STARTED, STOPPED, Cluster
 
@@ -139,3 +144,46 @@ def test_a_stop_goes_before_the_start_of_an_earlier_unit(cluster: Cluster) -> No
         cluster.ok("node2", "systemctl", "start", "new.service")
         cluster.settle()
         assert cluster.last("node1", "old.service", STOPPED) <= cluster.last("node2", "new.service", STARTED)
+
+
+def test_a_restart_that_waits_for_what_it_wants_and_then_for_more(cluster: Cluster) -> None:
+    """Its gate is asked while it is open; only the signals of PID 1 tell that the second half was skipped."""
+    units = {
+        "slow.service": f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 1\n",
+        "quick.service": f"[X-Synod]\nNodes=node1\nWants=slow.service\n{SERVICE}",
+        "each.service": "[X-Synod]\nInstances=all\nNodes=node2\nWants=quick.service\n"
+        f"After=quick.service slow.service\n{SERVICE}",
+    }
+    with cluster.units(units):
+        cluster.ok("node2", "systemctl", "start", "each.service")
+        cluster.wait(lambda: cluster.active("each.service") == ["node2"], "it is up")
+        cluster.stop("quick.service")
+        cluster.stop("slow.service")
+        cluster.ok("node2", "systemctl", "restart", "each.service")
+        cluster.wait(lambda: cluster.active("each.service") == ["node2"], "it is back")
+
+
+def is_up_in_the_log(cluster: Cluster, unit: str) -> bool:
+    status, data = cluster.ask("node3", "state")
+    return status == 0 and decode_state(b64decode(data["image"])).rows[UnitName(unit)].is_seen_up
+
+
+def test_a_part_goes_down_only_with_the_last_of_several_providers(cluster: Cluster) -> None:
+    units = {
+        "one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}",
+        "two.service": f"[X-Synod]\nNodes=node2\n{SERVICE}",
+        "any.service": f"[X-Synod]\nNodes=node3\nRequiresAny=one.service two.service\n{SERVICE}",
+        "part.service": f"[X-Synod]\nNodes=node3\nPartOf=any.service\nAfter=any.service\n{SERVICE}",
+    }
+    with cluster.units(units):
+        cluster.ok("node3", "systemctl", "start", "any.service", "part.service")
+        cluster.wait(lambda: is_up_in_the_log(cluster, "two.service"), "the log knows of the second")
+        before = cluster.invocation("node3", "part.service")
+        cluster.stop("one.service")
+        cluster.settle()
+        assert cluster.active("part.service") == ["node3"]
+        assert cluster.invocation("node3", "part.service") == before
+        cluster.stop("two.service")
+        cluster.wait(lambda: cluster.active("any.service") == cluster.active("part.service") == [], "down")
+        cluster.ok("node1", "systemctl", "start", "one.service")
+        cluster.wait(lambda: cluster.active("part.service") == ["node3"], "the part is back")
