@@ -8,6 +8,7 @@ from scenario import SEC, behave, cluster, node_of, on, spec, systemctl, u
 
 from synod.engine.barriers import Barriers
 from synod.engine.readiness import Readiness
+from synod.engine.reporter import Reporter
 from synod.model.pieces import PIECE_UNITS
 from synod.planner.board import Board
 from synod.planner.plan import decide
@@ -52,6 +53,24 @@ def test_a_stop_does_not_have_the_planner_look_at_all_that_runs() -> None:
     calls = stop_many(5)
     assert calls[decide.__code__] > 0
     assert calls[Board.__init__.__code__] == 0
+
+
+def compared_for_a_stop(width: int) -> int:
+    """Return how many units are held against the log when one of so many is stopped."""
+    names = [f"part{number}" for number in range(width)]
+    world = cluster(*(on(name, "b") for name in names), on("whole", "a", wants=" ".join(names)))
+    systemctl(world, "a", "start", "whole")
+    world.run(2 * SEC)
+    systemctl(world, "b", "stop", names[0])  # its report finds that the starts are in the log
+    world.run(SEC)
+    with cProfile.Profile() as calls:
+        systemctl(world, "b", "stop", names[1])
+        world.run(SEC)
+    return sum(one.callcount for one in calls.getstats() if one.code is Reporter._is_news.__code__)
+
+
+def test_a_report_does_not_look_at_what_has_not_changed() -> None:
+    assert 0 < compared_for_a_stop(60) <= compared_for_a_stop(10)
 
 
 def test_many_annotations_reach_the_log_in_pieces() -> None:

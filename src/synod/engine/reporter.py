@@ -50,6 +50,8 @@ class Reporter:
         self._compared: dict[UnitName, UnitSpec] | None = None
         """The annotations that the log was found to know: they are compared once."""
         self._observed: dict[UnitName, str] = {}
+        self._stirred: dict[UnitName, None] = {}
+        """Those of them that may be news: a report does not look at the thousand others."""
         self._stopped: dict[UnitName, None] = {}
         """Instances of what runs everywhere that have had a stop job since they were up."""
         self._observe_at: Usec | None = None
@@ -122,7 +124,7 @@ class Reporter:
         desk = self._desk
         for unit, row in desk.state.rows.items():
             if row.observed.get(desk.me) == UNHEARD and desk.me not in row.found:
-                self._observed[unit] = self._state(unit)
+                self._observe(unit, self._state(unit))
                 self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
 
     def compare_again(self) -> None:
@@ -184,7 +186,7 @@ class Reporter:
         active = self._state(unit)
         desk = self._desk
         if unit in desk.specs and (unit in desk.claims.due or self._observed.get(unit) != active):
-            self._observed[unit] = active
+            self._observe(unit, active)
             is_awaited = active == "activating" and unit in desk.state.edges.before
             is_urgent = is_contested(desk, unit) or (is_awaited and not desk.is_exclusive(unit))
             # A stop holds the parts of what the log has seen up; the next agent could not tell of it.
@@ -192,6 +194,9 @@ class Reporter:
             is_urgent = is_urgent or (is_word and unit in desk.state.edges.stopped_with)
             due = Usec(desk.now + (0 if is_urgent else OBSERVE_USEC))
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
+
+    def _observe(self, unit: UnitName, active: str) -> None:
+        self._observed[unit], self._stirred[unit] = active, None
 
     def _note_stop(self, unit: UnitName) -> None:
         """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
@@ -236,21 +241,24 @@ class Reporter:
         desk, row = self._desk, self._desk.row(unit)
         is_awaited = row.is_wanted and (desk.me not in row.observed or self._deeds.untold(unit) is not None)
         if is_awaited and desk.seen(unit).is_gone and not desk.is_being_started(unit):
-            self._observed[unit] = self._state(unit)
+            self._observe(unit, self._state(unit))
             self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
 
     def recheck(self, unit: UnitName) -> None:
-        """Report whether a copy runs that counts as found, for nobody had heard of this node.
+        """Take note of a unit that was touched; report whether a copy runs that counts as found.
 
-        It may not be annotated here any more, and is read only since it counts.
+        That is so when nobody had heard of this node. It may not be annotated here any more, and is read
+        only since it counts.
         """
         desk, row = self._desk, self._desk.row(unit)
+        if unit in self._observed:
+            self._stirred[unit] = None  # the log may have forgotten what it was told
         is_unread = unit not in desk.local or desk.may_be_starting(unit)
         if desk.me not in row.found or not self.is_complete or is_unread:
             return
         is_awaited = desk.seen(unit).is_gone or row.observed.get(desk.me) == UNHEARD
         if is_awaited and self._observe_at is None:
-            self._observed[unit] = self._state(unit)
+            self._observe(unit, self._state(unit))
             self._observe_at = Usec(desk.now + OBSERVE_USEC)
 
     def _is_news(self, row: Row, active: str) -> bool:
@@ -282,11 +290,13 @@ class Reporter:
             return
         self._observe_at = None
         desk, untold = self._desk, self._deeds.untold
+        known = ((unit, self._observed[unit]) for unit in self._stirred if unit in desk.state.rows)
         news = [
             Observation(unit=unit, active=active, is_stopped=self._is_stopped(unit), deed=untold(unit))
-            for unit, active in self._observed.items()
-            if unit in desk.state.rows and self._is_news(desk.state.rows[unit], active)
+            for unit, active in known
+            if self._is_news(desk.state.rows[unit], active)
         ]
+        self._stirred = {one.unit: None for one in news}
         changed = tuple(one for one in news if not self._is_early(one.unit, one.active))
         if len(changed) < len(news):
             self._observe_at = Usec(desk.now + OBSERVE_USEC)
