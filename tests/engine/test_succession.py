@@ -109,6 +109,20 @@ def test_a_start_that_is_shut_out_before_it_has_shown_is_made_later(pace: tuple[
     assert say(world, "stop db, start web", pace) == ("bc", "bc")
 
 
+@pytest.mark.parametrize("pause", [0, 3 * MSEC, 6 * MSEC, 50 * MSEC])
+def test_so_is_one_that_waits_in_pid_1_while_its_gate_is_closed_and_opened(pause: int) -> None:
+    """After= holds among the jobs of one node by itself; the next one begins before the agent has heard."""
+    world = cluster(on("db", "c"), everywhere("web", "c", requires="db", after="db"))
+    behave(world, "db", is_brief=True, start_usec=300 * MSEC)
+    say(world, "start web")
+    say(world, "stop web")
+    world.systemctl("c", "start", u("db"))
+    world.run(pause)
+    assert systemctl(world, "c", "start", "web").status == 0
+    world.run(2 * SEC)
+    assert where(world, "web") == "c"
+
+
 @pytest.mark.parametrize("pause", [0, 10 * MSEC, 50 * MSEC])
 @pytest.mark.parametrize("verb", ["start", "restart"])
 def test_a_part_stays_down_with_an_instance_that_has_only_just_come_up(verb: str, pause: int) -> None:

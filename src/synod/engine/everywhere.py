@@ -47,6 +47,8 @@ class Everywhere:
         """Instances that are going down by somebody's stop, which came before any of the cluster's."""
         self._shut_out: dict[UnitName, None] = {}
         """Starts before which the gate was closed again, and that have not got to it yet."""
+        self._closed: dict[UnitName, None] = {}
+        """Units whose gate was closed, until they have been read: news of a start are put off."""
         self._held = {unit: memo.is_held for unit, memo in memos.of_subjects.items()}
         """Whether the log held each at the last look."""
         self._by_hand = {unit: memo.revision for unit, memo in memos.of_subjects.items() if memo.is_said}
@@ -118,7 +120,12 @@ class Everywhere:
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
         has_job = seen.job == "start" or self._desk.is_being_started(unit)
-        if is_closing and seen.is_down and has_job:
+        if is_closing:
+            self._closed[unit] = None
+        is_new = unit in self._closed
+        if is_new and not is_closing and not self._desk.is_in_doubt(unit):
+            del self._closed[unit]
+        if is_new and seen.is_down and has_job:
             self._shut_out[unit] = None
         elif unit in self._shut_out and not has_job and not seen.is_unclear:
             if self._desk.is_in_doubt(unit):
