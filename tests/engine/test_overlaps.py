@@ -203,3 +203,26 @@ def test_a_restart_pulls_in_what_it_wants_when_it_is_typed(
         world.run(SLOW_USEC // 2)
     world.run(5 * SLOW_USEC)
     assert ([call.status for call in calls], where(world, "db"), where(world, "web")) == ([0, 0], place, "c")
+
+
+def test_a_start_that_waits_in_pid_1_for_a_command_leaves_it_the_turn() -> None:
+    """web comes back after the barrier of db's restart, just before the gate of that asks."""
+    world = cluster(on("db", "b"), on("web", "b", requires="db", after="db", serialize="db"))
+    behave(world, "db", is_brief=True)
+    systemctl(world, "b", "start", "web")
+    world.run(SEC)
+    assert world.wait(world.systemctl("b", "restart", u("db")), 5 * SEC).status == 0
+    world.run(SEC)
+    assert where(world, "web") == "b"
+
+
+def test_a_restart_of_what_is_starting_behind_a_gate_that_has_closed_is_no_end() -> None:
+    world = cluster(on("db", "b"), on("web", "c", after="db"))
+    for name in HOMES:
+        behave(world, name, start_usec=SLOW_USEC)
+    for name in ("web", "db"):
+        world.synodctl("a", StartUnits(unit=u(name), is_waiting=False))
+        world.run(300 * MSEC)
+    systemctl(world, "c", "restart", "web")
+    world.run(3 * SLOW_USEC)
+    assert where(world, "web") == "c"

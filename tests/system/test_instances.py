@@ -147,7 +147,7 @@ def test_a_stop_goes_before_the_start_of_an_earlier_unit(cluster: Cluster) -> No
 
 
 def test_a_restart_that_waits_for_what_it_wants_and_then_for_more(cluster: Cluster) -> None:
-    """Its gate is asked while it is open; only the signals of PID 1 tell that the second half was skipped."""
+    """Its gate is asked while it is open; only signals of PID 1 tell that the second half was skipped."""
     units = {
         "slow.service": f"[X-Synod]\nNodes=node1\n{SERVICE}ExecStartPre=/bin/sleep 1\n",
         "quick.service": f"[X-Synod]\nNodes=node1\nWants=slow.service\n{SERVICE}",

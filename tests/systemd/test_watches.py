@@ -251,3 +251,26 @@ async def test_a_unit_that_is_found_stopping_was_neither_skipped_nor_has_it_work
     await host.answer("dead")
     state = watches.last("db.service")
     assert (state.condition_result, state.has_worked) == (True, False)
+
+
+@pytest.mark.parametrize("is_overtaken", [False, True])
+async def test_a_start_that_is_seen_to_wait_has_not_begun(host, watches, is_overtaken):
+    """The same signals are those of a restart's first half, or of a command that ran during the read."""
+    watches.add("db.service")
+    await host.answer("dead")
+
+    def run():
+        for active in ("activating", "deactivating", "inactive"):
+            watches.changed(unit_path("db.service"), active)
+
+    (watches.resync if is_overtaken else run)()
+    _, answer = await host.reads.get()
+    answer.set_result(brief_state("db.service", job_id=7, job_type="start"))
+    if is_overtaken:
+        run()
+    await settle()
+    watches.job_removed("db.service", "done")
+    watches.changed(unit_path("db.service"), "inactive")
+    await host.answer("dead")
+    state = watches.last("db.service")
+    assert (state.condition_result, state.has_worked) == (is_overtaken, is_overtaken)

@@ -136,7 +136,7 @@ class Keeper:
         course = self._course(unit, grant.epoch)
         if course.is_released:
             return
-        self._end_turn(unit, grant, course, seen)
+        self._end_turn(unit, grant, seen)
         if self._is_unwanted(unit, grant):
             self._take_down(unit, course, seen)
         elif self._desk.yields(unit) or self._judge.is_held(unit):
@@ -157,9 +157,9 @@ class Keeper:
             self._gates.close(unit)
             self._prepare(unit, course)
 
-    def _end_turn(self, unit: UnitName, grant: Grant, course: Course, seen: LocalUnit) -> None:
+    def _end_turn(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Let others start when the start of a unit is over, or will not come as things are."""
-        is_idle = seen.is_gone and course.job is None
+        is_idle = seen.is_still and not (self.is_open(unit) or self._desk.is_in_doubt(unit))  # jobs or not
         if self._turns.has(unit, grant) and (seen.is_up or (is_idle and not self._judge.may_start(unit))):
             self._turns.end(unit, grant)
 

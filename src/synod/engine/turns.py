@@ -24,8 +24,10 @@ class Turns:
     def is_free(self, unit: UnitName, grant: Grant) -> bool:
         """Whether a unit may start now as far as others are concerned; else ask for its turn."""
         state = self._desk.state
-        if unit not in state.edges.serialized or self.has(unit, grant):
+        if unit not in state.edges.serialized:
             return True
+        if self.has(unit, grant):
+            return unit not in self._asking  # else it is being given back
         if turn_holder(state.rows, state.edges, unit) is None:
             self._say(unit, grant, is_over=False)
         return False

@@ -28,17 +28,25 @@ class Tally:
     jobs_done: int = 0
     was_unclean: bool = False
     """Whether it was left failed when it went down last: in a restart only a signal shows that."""
+    signals: int = 0
+    """How many changes were heard of."""
 
-    def read(self, active: str, job: str = "") -> None:
-        """Take the ActiveState that was read, and the type of the job; a signal may be newer."""
-        if job == "start" and active in DOWN_STATES and not self.is_alive and not self.has_risen:
-            self.has_begun = False  # that was the run which the first half of a restart has ended
+    def waits(self) -> None:
+        """Note that it is down with a start job, by a read that is newer than all signals.
+
+        What had begun is then the run that the first half of a restart has ended.
+        """
+        self.has_begun = self.has_risen = False
+
+    def read(self, active: str) -> None:
+        """Take the ActiveState that was read; a signal may be newer."""
         if self.is_alive is None:
             self.is_alive = active not in DOWN_STATES
             self.has_begun = self.has_sunk = active == "deactivating"  # no condition has skipped that
 
     def changed(self, active: str, *, is_restarting: bool) -> None:
         """Take the signal PropertiesChanged; a restart is "activating" before its conditions are checked."""
+        self.signals += 1
         if active == "deactivating":
             self.read(active)
         is_up = active in ("active", "activating") and not is_restarting

@@ -199,7 +199,9 @@ class Bus:
     def _show(self, unit: UnitName) -> LocalUnit:
         """Return a unit; how the last job of an inactive one went is known only from signals."""
         known, tally = self._host.services.show(unit), self._tally(unit)
-        tally.read(known.active, known.job)
+        tally.read(known.active)
+        if known.job == "start" and known.is_down:
+            tally.waits()
         is_inactive = known.active == "inactive"
         was_skipped = not tally.has_run if is_inactive else known.was_skipped and known.is_down
         has_worked = is_inactive and tally.has_worked

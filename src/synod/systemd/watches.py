@@ -17,6 +17,7 @@ from typing import Final
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.model.tally import Tally
+from synod.model.unit import DOWN_STATES
 from synod.systemd.bus import CallError, NotConnectedError
 from synod.systemd.unitstate import UnitState, unit_path
 
@@ -189,11 +190,13 @@ class Watches:
     async def _refresh(self, watch: _Watch) -> None:
         if self._watches.get(watch.unit) is not watch:
             return
-        tally, done_before = watch.tally, watch.tally.jobs_done
+        tally, done_before, signals = watch.tally, watch.tally.jobs_done, watch.tally.signals
         state = await self._read(watch.unit)
         if self._watches.get(watch.unit) is not watch:
             return
-        tally.read(state.active_state, state.job_type)
+        tally.read(state.active_state)
+        if state.job_type == "start" and state.active_state in DOWN_STATES and tally.signals == signals:
+            tally.waits()
         if state.active_state == "inactive":
             state = replace(state, condition_result=tally.has_run, has_worked=tally.has_worked)
         elif tally.jobs_done or tally.was_unclean:
