@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, systemctl, u, where
+from scenario import MSEC, SEC, behave, cluster, node_of, on, row, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.requests import MoveTo, StartUnits, StopUnits
@@ -214,6 +214,17 @@ def test_a_start_that_waits_in_pid_1_for_a_command_leaves_it_the_turn() -> None:
     assert world.wait(world.systemctl("b", "restart", u("db")), 5 * SEC).status == 0
     world.run(SEC)
     assert where(world, "web") == "b"
+
+
+def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
+    world = cluster(on("db", "b"), on("web", "c", after="db", serialize="db"))
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "b", "start", "db")
+    world.run(SEC)
+    entries = len(world.log.committed)
+    world.run(SEC)
+    assert len(world.log.committed) == entries
+    assert u("web") in node_of(world, "c").desk.gates
 
 
 def test_a_restart_of_what_is_starting_behind_a_gate_that_has_closed_is_no_end() -> None:

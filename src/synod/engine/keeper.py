@@ -229,7 +229,7 @@ class Keeper:
         else:
             is_running = unit in self._desk.gates
             is_open = self._judge.may_start(unit, is_running=is_running) and not self._is_in_conflict(unit)
-            is_open = is_open and (is_running or self._turns.is_free(unit, grant))
+            is_open = is_open and (is_running or seen.is_up or self._turns.is_free(unit, grant))
             self._gates.set(unit, grant, is_open=is_open)
             if unit not in self._desk.gates:
                 course.was_shut = True
