@@ -2,7 +2,7 @@
 """RequiresAny=: a stop goes on to the unit, and to its parts, only from the last of its providers."""
 
 import pytest
-from scenario import SEC, Order, becomes, cluster, on, synodctl, u, where
+from scenario import SEC, Order, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
 from synod.sim.world import World
@@ -101,3 +101,47 @@ def test_a_second_stop_of_one_provider_while_the_other_waits_for_recovery(users:
     world.run(20 * SEC)
     say(world, "stop", "two")
     assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
+
+
+@KINDS
+@pytest.mark.parametrize("failures", [0, 1])
+def test_the_other_provider_is_still_starting(
+    users: int | None, providers: int | None, failures: int
+) -> None:
+    world = running(users, providers)
+    say(world, "stop", "two")
+    behave(world, "two", start_usec=5 * SEC, failures=failures)
+    say(world, "start", "two")
+    say(world, "stop", "one")
+    are(world, "")
+    world.run(5 * SEC)
+    are(world, "" if failures else "c")
+
+
+@pytest.mark.parametrize("users", [1, None])
+def test_an_instance_that_was_started_after_its_stop_serves(users: int | None) -> None:
+    world = running(users, None)
+    say(world, "stop", "two")
+    systemctl(world, "a", "start", "two")
+    world.run(SEC)
+    order = Order(world)
+    say(world, "stop", "disk1")
+    assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
+
+
+@pytest.mark.parametrize("cause", ["both fail with their disk", "the other has lost its own choice"])
+def test_both_providers_go_down_at_once(cause: str) -> None:
+    is_crash = "fail" in cause
+    world = cluster(
+        on("disk", "a", failure_limit=0), on("one", "b", binds_to="disk", after="disk"),
+        on("two", "b", binds_to="disk", after="disk") if is_crash else on("two", "b", requires_any="own"),
+        on("own", "a"), on("web", "c", requires_any="one two"), on("part", "c", part_of="web", after="web"),
+    )  # fmt: skip
+    say(world, "start", "web", "part")
+    behave(world, "two", stop_usec=SEC // 2)
+    if is_crash:
+        world["a"].services.crash(u("disk"))
+    else:
+        say(world, "stop", "own", "one")
+    world.run(3 * SEC)
+    are(world, "")

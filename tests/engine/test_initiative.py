@@ -118,3 +118,14 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
     question = ReleaseHold(unit=u("web"), job="stop", since=Usec(10 * SEC))
     assert Initiative(desk, felling).is_first(question) is is_first
     assert not Initiative(desk, felling).is_first(replace(question, since=None))
+
+
+def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way() -> None:
+    """That is a restart, where the agent's stop gets to PID 1 before the unit is read for the question."""
+    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    initiative, desk.now = Initiative(desk, Felling(desk)), Usec(10 * SEC)
+    desk.stop(u("web"))
+    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(9 * SEC))
+    assert initiative.is_before_ours(question)
+    initiative.job_dropped(u("web"))
+    assert not initiative.is_before_ours(question)

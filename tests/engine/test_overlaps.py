@@ -216,6 +216,19 @@ def test_a_start_that_waits_in_pid_1_for_a_command_leaves_it_the_turn() -> None:
     assert where(world, "web") == "b"
 
 
+def test_a_turn_that_is_being_given_back_lets_nothing_start() -> None:
+    world = cluster(on("db", "b"), on("web", "c", serialize="db"))
+    behave(world, "web", start_usec=SLOW_USEC)
+    world.systemctl("c", "start", u("web"))
+    world.run(SLOW_USEC // 2)
+    node = node_of(world, "c")
+    turns, grant = node._parts.keeper._turns, node.desk.grant(u("web"))
+    assert grant is not None
+    assert turns.is_free(u("web"), grant)
+    turns.end(u("web"), grant)
+    assert not turns.is_free(u("web"), grant)
+
+
 def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
     world = cluster(on("db", "b"), on("web", "c", after="db", serialize="db"))
     systemctl(world, "c", "start", "web")
