@@ -9,6 +9,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from synod.base.ids import UnitName
 from synod.model.command import Desired
 from synod.model.rows import Row
+from synod.model.spec import UnitSpec
 from synod.model.specs import Edges
 from synod.model.unit import UP_STATES
 
@@ -89,16 +90,30 @@ def is_left_without(rows: Rows, user: Row, provider: Row, going: Container[UnitN
     return not any(row.is_seen_up or (is_patient and row.is_due and not row.is_left_down) for row in others)
 
 
-def _is_cut(rows: Rows, unit: UnitName, path: tuple[UnitName, ...] = ()) -> bool:
-    """Whether a stop has reached a unit, though it may be up yet; an instance may be started after one."""
-    row = rows.get(unit)
-    if row is None or row.spec is None or unit in path:
-        return False
-    left = (node for node, seen in row.observed.items() if seen in UP_STATES and node not in row.stopping)
-    if not row.spec.is_exclusive and any(left):
-        return False
-    if row.desired is Desired.STOPPED or holder(rows, unit) is not None:
-        return True
-    way, choices = (*path, unit), row.spec.requires_any
-    is_bare = bool(choices) and all(_is_cut(rows, name, way) for name in choices)
-    return is_bare or any(_is_cut(rows, name, way) for name in row.spec.needed)
+def _is_cut(rows: Rows, unit: UnitName) -> bool:
+    """Whether a stop has reached a unit, though it may be up yet; each unit below it is looked at once."""
+    queue, users, stopped = [unit], {unit: list[UnitSpec]()}, list[UnitName]()
+    for current in queue:
+        row = rows.get(current)
+        if row is None or row.spec is None or _runs_on(row, row.spec):
+            continue
+        if row.desired is Desired.STOPPED or holder(rows, current) is not None:
+            stopped.append(current)
+            continue
+        for name in (*row.spec.needed, *row.spec.requires_any):
+            if name not in users:
+                queue.append(name)
+            users.setdefault(name, []).append(row.spec)
+    cut = set(stopped)
+    for current in stopped:
+        for spec in users[current]:
+            if spec.unit not in cut and (current in spec.needed or cut.issuperset(spec.requires_any)):
+                cut.add(spec.unit)
+                stopped.append(spec.unit)
+    return unit in cut
+
+
+def _runs_on(row: Row, spec: UnitSpec) -> bool:
+    """Whether an instance is up that no stop has found: it may have been started after one."""
+    up = (node for node, seen in row.observed.items() if seen in UP_STATES)
+    return not spec.is_exclusive and any(node not in row.stopping for node in up)

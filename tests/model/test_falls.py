@@ -1,0 +1,28 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Every node applies every stop: no annotation may make that take long, or fail."""
+
+import pytest
+
+from synod.base.ids import UnitName
+from synod.model.command import Desired
+from synod.model.falls import is_left_without
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+
+
+def named(level: int) -> tuple[UnitName, UnitName]:
+    return UnitName(f"left{level}.service"), UnitName(f"right{level}.service")
+
+
+@pytest.mark.parametrize("bottom", [Desired.STARTED, Desired.STOPPED])
+def test_the_other_provider_stands_on_a_tall_ladder(bottom: Desired) -> None:
+    """There are 2 ** 2000 ways down, and each is longer than Python's stack."""
+    rows = {
+        name: Row(unit=name, spec=UnitSpec(unit=name, requires=named(level + 1)), desired=Desired.STARTED)
+        for level in range(2000)
+        for name in named(level)
+    }
+    rows[named(1999)[0]].desired = bottom
+    web = UnitName("web.service")
+    user = Row(unit=web, spec=UnitSpec(unit=web, requires_any=named(0)))
+    assert is_left_without(rows, user, rows[named(0)[0]]) is (bottom is Desired.STOPPED)
