@@ -152,12 +152,12 @@ class Wishing:
 
     def _lacking(self, spec: UnitSpec) -> list[UnitName]:
         """Name what runs everywhere and is up, but not as often, or not where, a unit needs it."""
-        desk, is_placed = self._desk, bool(self._desk.row(spec.unit).grants)
+        desk, is_homeless = self._desk, spec.is_exclusive and not self._desk.row(spec.unit).grants
         named = (*(share.unit for share in spec.shares), *spec.colocate_with)
         free = (name for name in named if name in spec.pulled_in and not desk.is_exclusive(name))
         return [
             name for name in free
-            if not self._readiness.serves(name, spec) or (name in spec.colocate_with and not is_placed)
+            if not self._readiness.serves(name, spec) or (name in spec.colocate_with and is_homeless)
         ]  # fmt: skip
 
     def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
