@@ -73,6 +73,8 @@ def clear(names):
     for name in names:
         Path("/etc/systemd/system", name).unlink()
     systemctl("daemon-reload")
+    # OnSuccess= may have started one meanwhile; without its file it would never be heard to be ready.
+    systemctl("stop", *names)
     return systemctl("reset-failed").returncode
 
 
