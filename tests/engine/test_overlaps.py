@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, node_of, on, row, systemctl, u, where
+from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.requests import MoveTo, StartUnits, StopUnits
@@ -227,6 +227,19 @@ def test_a_turn_that_is_being_given_back_lets_nothing_start() -> None:
     assert turns.is_free(u("web"), grant)
     turns.end(u("web"), grant)
     assert not turns.is_free(u("web"), grant)
+
+
+def test_the_first_instance_that_is_up_does_not_end_the_turn_of_the_second() -> None:
+    world = cluster(on("db", "a", "b", instances=2), on("web", "c", serialize="db"))
+    behave(world, "db", "a", start_usec=SEC)
+    behave(world, "db", "b", start_usec=3 * SEC)
+    world.run(2 * SEC)
+    order = Order(world)
+    world.synodctl("c", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(SEC // 2)
+    assert systemctl(world, "c", "start", "web").status == 0
+    assert order.index("db activating b") < order.index("db active a"), "they do not wait for each other"
+    assert order.index("db active b") < order.index("web activating")
 
 
 def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:

@@ -15,7 +15,7 @@ from synod.model import command
 from synod.model.attributes import Condition, Operator, Preference
 from synod.model.command import Command, Desired, Ending, NodeState, Proof, RoleWish, TicketVerb
 from synod.model.image import Imager, decode_state, encode_state
-from synod.model.rows import Row
+from synod.model.rows import Grant, Row
 from synod.model.shares import Share
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -190,8 +190,17 @@ def test_new_fields_of_a_row_go_last() -> None:
     """Their order is the format; the file of the first version has only the first few."""
     assert " ".join(field.name for field in fields(Row)).startswith(
         "unit spec reports desired revision grants pin failure has_been_up setbacks homes observed found "
-        "kept held causes turn may_fail_back lacks is_paused awaited deeds done_for stopping"
+        "kept held causes turns may_fail_back lacks is_paused awaited deeds done_for stopping"
     )
+
+
+@pytest.mark.parametrize("has_turn", [True, False])
+def test_a_turn_of_an_earlier_version_is_that_of_the_grants_with_its_epoch(has_turn: bool) -> None:
+    state = founded()
+    row = state.rows[UNITS[0]]
+    row.grants = {at: Grant(instance=at, node=NODES[at], epoch=Epoch(7 + at)) for at in (0, 1)}
+    row.turns = 7 if has_turn else None  # type: ignore[assignment]
+    assert decode_state(encode_state(state)).rows[row.unit].turns == ({"a": 7} if has_turn else {})
 
 
 def test_a_big_state_is_prepared_some_rows_at_a_time() -> None:

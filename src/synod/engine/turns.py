@@ -10,7 +10,7 @@ from synod.engine.proposals import Proposals
 from synod.model.command import Turn
 from synod.model.rows import Grant
 from synod.model.state import Change
-from synod.model.turns import turn_holder
+from synod.model.turns import is_turn_of, turn_holder
 
 
 class Turns:
@@ -34,7 +34,7 @@ class Turns:
 
     def has(self, unit: UnitName, grant: Grant) -> bool:
         """Whether it is a unit's turn to start."""
-        return self._desk.row(unit).turn == grant.epoch
+        return is_turn_of(self._desk.row(unit), grant)
 
     def end(self, unit: UnitName, grant: Grant) -> None:
         """Let others start: the unit is up, or cannot start any more."""

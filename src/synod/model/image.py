@@ -193,4 +193,6 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]]) -> Row:
     named["grants"] = {instance: _make(Grant, grant) for instance, grant in named["grants"].items()}
     named["setbacks"] = {node: _make(Setback, setback) for node, setback in named["setbacks"].items()}
     named["deeds"] = {node: _make(Deed, deed) for node, deed in named.get("deeds", {}).items()}
+    if not isinstance(turn := named.get("turns"), dict):  # at first it was one epoch for all, or none
+        named["turns"] = {grant.node: turn for grant in named["grants"].values() if grant.epoch == turn}
     return Row(**named)

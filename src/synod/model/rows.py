@@ -91,8 +91,8 @@ class Row:
     """Units with which it went down, and the last word on each then: with their start it comes back."""
     causes: tuple[UnitName, ...] = ()
     """Whose ends led to its start, the last one last; nobody's when somebody asked for it."""
-    turn: Epoch | None = None
-    """The grant under which it may start while those wait that must not start with it."""
+    turns: dict[NodeName, Epoch] = field(default_factory=dict)
+    """The grants under which it may start while those wait that must not start with it."""
     may_fail_back: bool = False
     """Whether a node has come back since it was placed and annotated (Failback=yes)."""
     lacks: dict[str, bool] = field(default_factory=dict)
@@ -114,7 +114,7 @@ class Row:
             self, reports=dict(self.reports), grants=dict(self.grants), setbacks=dict(self.setbacks),
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
             held=dict(self.held), lacks=dict(self.lacks), deeds=dict(self.deeds),
-            stopping=dict(self.stopping),
+            stopping=dict(self.stopping), turns=dict(self.turns),
         )  # fmt: skip
 
     @property

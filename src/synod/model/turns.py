@@ -3,13 +3,14 @@
 
 Law 1: a turn belongs to a grant. It ends when its holder says so, and with the grant: then nothing starts.
 Law 2: nobody takes a turn while another unit has one that either of the two has Serialize= of.
+Law 3: the instances of one unit do not wait for each other: one may not come up before a second has begun.
 """
 
 from collections.abc import Mapping
 
 from synod.base.ids import UnitName
 from synod.model.command import Turn
-from synod.model.rows import Row
+from synod.model.rows import Grant, Row
 from synod.model.specs import Edges
 
 
@@ -21,7 +22,12 @@ def turn_holder(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> U
 
 def has_turn(row: Row) -> bool:
     """Whether a unit may be starting at this moment."""
-    return any(grant.epoch == row.turn for grant in row.grants.values())
+    return any(is_turn_of(row, grant) for grant in row.grants.values())
+
+
+def is_turn_of(row: Row, grant: Grant) -> bool:
+    """Whether an instance may be starting; those that one plan has placed have the same epoch."""
+    return row.turns.get(grant.node) == grant.epoch
 
 
 def take_or_end(rows: Mapping[UnitName, Row], edges: Edges, turn: Turn) -> str:
@@ -33,5 +39,8 @@ def take_or_end(rows: Mapping[UnitName, Row], edges: Edges, turn: Turn) -> str:
     other = turn_holder(rows, edges, turn.unit)
     if not turn.is_over and other is not None:
         return f"'{other}' is starting"
-    row.turn = None if turn.is_over else turn.epoch
+    staying = (one for one in row.grants.values() if one.node != turn.node and is_turn_of(row, one))
+    row.turns = {one.node: one.epoch for one in staying}
+    if not turn.is_over:
+        row.turns[turn.node] = turn.epoch
     return ""
