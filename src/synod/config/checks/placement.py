@@ -186,6 +186,10 @@ def _vain_likings(
             elif other is not None and _meet(eligible(spec), eligible(other)) == ():
                 message = f"{said}, which may run on none of the same nodes"
                 yield at_mention(mention, unit, "no-effect", message)
+    for mention in annotation.of("Serialize"):
+        if (other := view.spec(mention.value)) is not None and other.instances is None:
+            message = f"Serialize={mention.value}, which runs on every node and takes no turns"
+            yield at_mention(mention, unit, "no-effect", message)
 
 
 def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
