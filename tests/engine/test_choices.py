@@ -2,7 +2,7 @@
 """RequiresAny=: a stop goes on to the unit, and to its parts, only from the last of its providers."""
 
 import pytest
-from scenario import SEC, Order, becomes, behave, cluster, on, synodctl, systemctl, u, where
+from scenario import SEC, Order, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.requests import StartUnits, StopUnits
 from synod.sim.world import World
@@ -145,3 +145,33 @@ def test_both_providers_go_down_at_once(cause: str) -> None:
         say(world, "stop", "own", "one")
     world.run(3 * SEC)
     are(world, "")
+
+
+def test_nobody_comes_after_a_unit_whose_only_choice_is_over() -> None:
+    world = cluster(on("job", "a"), on("web", "b", requires_any="job"), on("top", "c", after="web"))
+    behave(world, "job", is_brief=True)
+    world.run(2 * SEC)
+    say(world, "start", "web")
+    assert world.wait(world.systemctl("c", "start", u("top")), 2 * SEC).status == 0
+
+
+@pytest.mark.parametrize("verb", ["systemctl", "synodctl"])
+def test_a_start_is_refused_when_that_of_every_choice_is(verb: str) -> None:
+    choices = (on(name, "a", requisite="disk") for name in ("one", "two"))
+    world = cluster(on("disk", "a"), *choices, on("web", "b", requires_any="one two"))
+    world.run(2 * SEC)
+    start = StartUnits(unit=u("web"), is_waiting=False)
+    call = world.systemctl("b", "start", u("web")) if verb == "systemctl" else world.synodctl("b", start)
+    assert world.wait(call, 3 * SEC).status != 0
+    assert not row(world, "web").is_wanted
+
+
+def test_a_choice_that_runs_will_do_though_it_could_not_be_started() -> None:
+    specs = on("disk", "a"), on("two", "a", requisite="disk"), on("web", "b", requires_any="two")
+    world = cluster(*specs)
+    world.run(2 * SEC)
+    say(world, "start", "disk", "two")
+    behave(world, "disk", failures=9)
+    world["a"].services.crash(u("disk"))
+    becomes(world, lambda: not row(world, "disk").is_wanted, "disk is given up")
+    assert (systemctl(world, "b", "start", "web").status, where(world, "two")) == (0, "a")

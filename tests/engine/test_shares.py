@@ -42,3 +42,22 @@ def test_the_second_half_of_a_restart_finds_the_gate_closed(late: str) -> None:
     world.run(SEC)
     assert systemctl(world, "c", "restart", "web").status == 0
     becomes(world, lambda: where(world, "web") == "c", "web is back")
+
+
+@pytest.mark.parametrize("meaning", ["db+2", "b/db"])
+@pytest.mark.parametrize("instances", [2, None])
+def test_nobody_comes_after_a_unit_whose_instance_has_no_place(meaning: str, instances: int | None) -> None:
+    web = on("web", "b", requires="db", after="db", **MEANINGS[meaning])
+    world = cluster(on("db", "a", instances=instances), web, on("top", "c", after="web"))
+    world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
+    becomes(world, lambda: where(world, "db") == "a", "db is up")
+    assert world.wait(world.systemctl("c", "start", u("top")), 2 * SEC).status == 0
+
+
+def test_the_order_holds_while_the_missing_instance_is_starting() -> None:
+    web = on("web", "b", requires="db", after="db", **MEANINGS["db+2"])
+    world = cluster(on("db", "a", "b", instances=2), web, on("top", "c", after="web"))
+    behave(world, "db", "b", start_usec=3 * SEC)
+    world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
+    becomes(world, lambda: where(world, "db") == "a", "one instance is up")
+    assert (systemctl(world, "c", "start", "top").status, where(world, "web")) == (0, "b")

@@ -195,15 +195,16 @@ class Judge:
             return False
 
         def will_not_come(name: UnitName) -> bool:
-            if name in seen or self._readiness.is_up(name) or self._is_over(name, spec):
+            holders = self._readiness.holders(name)
+            if name in seen or (holders and (not spec.share_of(name) or self._readiness.serves(name, spec))):
                 return False
-            is_stuck = self.is_held(name) or not self._has_place(name)
-            is_stuck = is_stuck or bool(stands_in_the_way(self._desk.state, name))
+            has_place = self._has_more(self._desk.row(name), holders) if holders else self._has_place(name)
+            is_stuck = self.is_held(name) or not has_place or bool(stands_in_the_way(self._desk.state, name))
             return is_stuck or self._is_doomed(name, (*seen, unit))
 
-        if any(map(will_not_come, spec.needed)) or self._lacks(spec) is not None:
+        if any(will_not_come(name) for name in spec.needed if not self._is_over(name, spec)):
             return True
-        if self._is_alone(unit, spec):
+        if self._lacks(spec) is not None or self._is_alone(unit, spec):
             return True
         return bool(spec.requires_any) and all(map(will_not_come, spec.requires_any))
 

@@ -15,6 +15,7 @@ from synod.base.ids import UnitName
 from synod.model.command import Desired, Ending
 from synod.model.falls import Rows, fall, holder, is_left_without, may_run, spared
 from synod.model.rows import Row
+from synod.model.spec import UnitSpec
 from synod.model.specs import Edges
 from synod.model.unit import UP_STATES
 
@@ -253,9 +254,8 @@ class Wishes:
         earlier: dict[UnitName, None] = {}
         for name in found:
             spec = self._rows[name].spec
-            for other in (*spec.requires, *spec.binds_to) if spec is not None and ruled_out else ():
-                if other in ruled_out:
-                    return name, f"{name} requires {other}: {ruled_out[other]}"
+            if spec is not None and ruled_out and (lack := self._lack(spec, ruled_out)):
+                return name, lack
             for other in spec.requisite if spec is not None and not is_patient else ():
                 if other not in found and not self._is_under_way(other) and not self._runs_freely(other):
                     return name, f"{name} needs {other} to run already (Requisite=), and it does not"
@@ -264,6 +264,17 @@ class Wishes:
                     return name, f"{name} conflicts with {other}, and one start would start both"
             earlier[name] = None
         return UnitName(""), ""
+
+    def _lack(self, spec: UnitSpec, ruled_out: dict[UnitName, str]) -> str:
+        """Say what a unit cannot do without, and cannot have; of a choice one that runs will do."""
+        for other in (*spec.requires, *spec.binds_to):
+            if other in ruled_out:
+                return f"{spec.unit} requires {other}: {ruled_out[other]}"
+        choice = spec.requires_any
+        if not choice or any(name not in ruled_out or may_run(self._rows[name]) for name in choice):
+            return ""
+        reasons = "; ".join(ruled_out[name] for name in choice)
+        return f"{spec.unit} requires one of {', '.join(choice)}: {reasons}"
 
     # What a stop reaches
 
