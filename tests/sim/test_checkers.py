@@ -23,12 +23,14 @@ from synod.engine.messages import LeaseReply
 from synod.engine.mirrors import Mirrors
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Drain, StartUnits, StopUnits
+from synod.engine.turns import Turns
 from synod.engine.verdict import Judge
 from synod.engine.vigil import Vigil
 from synod.ledger.effects import Persist
 from synod.ledger.replication import Replication
 from synod.model.command import Desired, NodeState, Plan, Proof, Wish
 from synod.model.rows import Grant, NodeRow
+from synod.model.shares import Share
 from synod.model.state import Change, ClusterState
 from synod.model.unit import LocalUnit, hold_of
 from synod.sim.aftermath import unrest
@@ -165,6 +167,29 @@ def start_without_a_provider_that_it_requires() -> None:
     systemctl(world, "c", "start", "web")
 
 
+def two_that_take_turns() -> None:
+    world = cluster(on("db", "a"), on("web", "b", wants="db", serialize="db"))
+    for name in ("db", "web"):
+        behave(world, name, start_usec=SEC)
+    systemctl(world, "c", "start", "web")
+
+
+def start_and_stop_with_a_choice() -> None:
+    web = on("web", "b", requires_any="db gone", after="db")
+    world = cluster(on("db", "a"), on("gone", "nowhere"), web)
+    behave(world, "db", start_usec=300 * MSEC)
+    behave(world, "web", stop_usec=300 * MSEC)
+    systemctl(world, "c", "start", "web")
+    systemctl(world, "a", "stop", "db")
+
+
+def start_that_needs_two_instances() -> None:
+    web = on("web", "c", requires="db", after="db", shares=(Share(unit=u("db"), count=2),))
+    world = cluster(on("db", "a", "b", instances=2), web)
+    behave(world, "db", "b", start_usec=SEC)
+    systemctl(world, "c", "start", "web")
+
+
 def holder_is_cut_off() -> World:
     world = cluster(spec("db"), nodes="abcde")
     world.run(5 * SEC)
@@ -284,6 +309,14 @@ def opens_gates_before_providers_are_up(patch: Patch) -> None:
 
 def waits_for_no_earlier_start(patch: Patch) -> None:
     patch.setattr(Judge, "_has_job", lambda self, unit: False)
+
+
+def waits_for_no_turn(patch: Patch) -> None:
+    patch.setattr(Turns, "is_free", lambda self, unit, grant: True)
+
+
+def takes_any_instance_for_enough(patch: Patch) -> None:
+    patch.setattr(Readiness, "suffice", lambda self, holders, provider, spec: bool(holders))
 
 
 def waits_for_no_later_stop(patch: Patch) -> None:
@@ -501,6 +534,10 @@ def commits_alone(patch: Patch) -> None:
         (exports_before_the_unit_is_up, start_and_stop, "I3 start"),
         (waits_for_no_earlier_start, start_while_an_earlier_one_starts, "I3 start: .* before"),
         (waits_for_no_later_stop, stop_while_a_later_one_restarts, "I3 stop: .* before"),
+        (waits_for_no_turn, two_that_take_turns, "I3 turn"),
+        (takes_any_instance_for_enough, start_that_needs_two_instances, r"I3 start: .*\+2"),
+        (takes_providers_for_up, start_and_stop_with_a_choice, "I8 start: .* any"),
+        (answers_barriers_at_once, start_and_stop_with_a_choice, "I3 stop"),
         (starts_beside_what_conflicts, one_after_the_other, "I1 conflict"),
         (releases_before_the_cgroup_is_empty, stop_with_processes_left, "I[12] "),
         (keeps_grants_over_a_reboot, reboots_of_a_node_that_lost_its_unit, "I[12] "),

@@ -13,9 +13,12 @@ from synod.model import adoption
 from synod.model.command import Desired
 from synod.model.falls import holder
 from synod.model.rows import Row
+from synod.model.shares import Share
+from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit import UP_STATES
-from synod.sim.checkers import is_active
+from synod.model.wishes import Wishes
+from synod.sim.checkers import has_share, is_active
 from synod.sim.violation import StuckError, ViolationError
 from synod.sim.world import World
 
@@ -171,6 +174,11 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
         return not any(is_active(machine, unit) for machine in world.machines.values())
     if any(_came_late(world, node, row, name) for name in row.spec.needed):
         return True
+    if any(_is_short(world, node, row.spec, share) for share in row.spec.shares):
+        return True
+    choice = row.spec.requires_any
+    if choice and all(_is_out(world, node, name, (*seen, unit)) for name in choice):
+        return True
     names = (*row.spec.needed, *row.spec.colocate_with)
     # What is stopped for the whole cluster, and was started on another node alone, is not followed there.
     # What is left alone goes nowhere else for the sake of one that somebody has stopped on its node.
@@ -179,6 +187,25 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
         return True
     return any(_hangs(world, node, name, (*seen, unit)) for name in names)
+
+
+def _is_out(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
+    """Whether one of a choice cannot come up, or was left out of the start because its own is refused."""
+    if node.judge.verdict(unit).prospect is Prospect.HOPELESS or _hangs(world, node, unit, seen):
+        return True
+    state = world.log.replay()  # a copy, on which the start is tried
+    is_unasked = not node.desk.row(unit).is_wanted
+    return is_unasked and bool(Wishes(state.rows, state.edges, state.applied).start(unit))
+
+
+def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
+    """Whether the instances that a unit asks for are not there, and the cluster has no more to place."""
+    row = node.desk.row(share.unit)
+    if row.spec is None or has_share(world.machines, spec, share.unit):
+        return False
+    is_full = row.spec.instances is None or len(row.grants) >= (row.kept or row.spec.instances)
+    refusals = node.judge.places.refusals(share.unit)
+    return is_full or not row.is_wanted or all(text or row.grant_on(name) for name, text in refusals.items())
 
 
 def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:

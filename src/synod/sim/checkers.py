@@ -17,6 +17,7 @@ from synod.ledger.effects import Persist, Role
 from synod.ledger.entries import Entry, ReqId
 from synod.model.command import NodeState
 from synod.model.payload import decode_command
+from synod.model.shares import Share
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit import DOWN_STATES, hold_of
@@ -44,6 +45,13 @@ def is_active(machine: Machine, unit: UnitName) -> bool:
 def is_down(machine: Machine, unit: UnitName) -> bool:
     """Whether a unit has ended on a machine, whatever processes it has left there."""
     return machine.services.show(unit).active in DOWN_STATES
+
+
+def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:
+    """Whether as many instances are up as a unit asks for; its conditions are on the names of nodes."""
+    share = spec.share_of(provider) or Share(unit=provider)
+    up = [name for name, machine in machines.items() if is_active(machine, provider)]
+    return share.count <= sum(all(one.holds(name) for one in share.where) for name in up)
 
 
 class Checker:
@@ -165,13 +173,17 @@ class OrderChecker(Checker):
         if spec is None:
             return
         for provider in spec.needed:
-            is_up = any(is_active(other, provider) for other in self._machines.values())
+            is_up = has_share(self._machines, spec, provider)
             is_up = is_up or (provider in spec.requires and self._is_over(provider))
             if not is_up and not self._may_be_unknown(machine, provider):
-                law = "I3" if provider in spec.after else "I8"
+                law, meant = "I3" if provider in spec.after else "I8", spec.share_of(provider) or provider
                 raise ViolationError(
-                    f"{law} start: {unit} starts on {machine.name} while {provider} is up nowhere"
+                    f"{law} start: {unit} starts on {machine.name} while {meant} is up nowhere"
                 )
+        lacking = [name for name in spec.requires_any if not has_share(self._machines, spec, name)]
+        is_alone = bool(lacking) and len(lacking) == len(spec.requires_any)
+        if is_alone and not any(self._may_be_unknown(machine, name) for name in lacking):
+            raise ViolationError(f"I8 start: {unit} starts on {machine.name} without any of its providers")
 
     def _is_over(self, provider: UnitName) -> bool:
         """Whether a provider that is never active has done its work, or was skipped."""
@@ -256,20 +268,27 @@ class OrderChecker(Checker):
                 is_left_over = other is machine and unit in self._yielded and is_down(other, name)
                 is_left_over = is_left_over or (other is machine and _has_resisted(machine, name))
                 is_excused = is_late or is_left_over or self._is_out_of_reach(machine, unit, other, name)
-                if unit in _ordered_providers(spec) and is_running and not is_excused:
+                if is_running and not is_excused and self._stands_on(spec, unit):
                     raise ViolationError(
                         f"I3 stop: {unit} stops on {machine.name} while {name} runs on {other.name}"
                     )
+
+    def _stands_on(self, spec: UnitSpec, provider: UnitName) -> bool:
+        """Whether a unit comes after a provider that it needs, or after the last one of its choice."""
+        if provider not in spec.after or provider in spec.needed:
+            return provider in spec.after
+        others = [(node, name) for node in self._machines for name in spec.requires_any if name != provider]
+        return provider in spec.requires_any and not any(
+            is_active(self._machines[node], name)
+            or self._lost.get((node, name), -NEWS_USEC) + NEWS_USEC > self._clock.now
+            for node, name in others
+        )
 
 
 def _has_resisted(machine: Machine, unit: UnitName) -> bool:
     """Whether a unit runs on after its stop job in a shutdown, with which PID 1 goes on as on one node."""
     seen = machine.services.show(unit)
     return machine.is_going_down and seen.active == "active" and seen.job != "stop"
-
-
-def _ordered_providers(spec: UnitSpec) -> list[UnitName]:
-    return [name for name in spec.needed if name in spec.after]
 
 
 @dataclass(slots=True)

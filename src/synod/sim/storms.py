@@ -5,7 +5,7 @@ A run is: form a cluster, let things happen, repair everything, and see the clus
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from synod.base.ids import NodeName, UnitName
@@ -13,10 +13,11 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.node import Node
 from synod.engine.requests import SayAttribute, SayTicket
 from synod.ledger.pair import PAIR
-from synod.model.attributes import Preference
+from synod.model.attributes import NAME, Condition, Operator, Preference
 from synod.model.command import TicketVerb
 from synod.model.company import Company
 from synod.model.room import Use
+from synod.model.shares import Share
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.aftermath import agree, calm, converge
 from synod.sim.clock import Dice
@@ -29,6 +30,9 @@ from synod.sim.world import World
 
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
+
+CHOOSY: Final = 0.3
+"""The share of storms whose units have the keys that systemd has not."""
 
 SHORT_REST_USEC: Final = 2 * USEC_PER_SEC
 LONG_REST_USEC: Final = 12 * USEC_PER_SEC
@@ -160,7 +164,31 @@ def draw_specs(dice: Dice, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 shutdown_wait_usec=dice.fork("shutdown", unit).pick((0, 0, 0, 0, 20 * USEC_PER_SEC, None)),
             )
         )
-    return specs
+    is_choosy = dice.fork("beyond").chance(CHOOSY)
+    return draw_choices(dice.fork("choices"), specs, names) if is_choosy else specs
+
+
+def draw_choices(dice: Dice, specs: list[UnitSpec], names: tuple[NodeName, ...]) -> list[UnitSpec]:
+    """Add what systemd has no word for: turns, one of several providers, and certain instances of one."""
+    found: list[UnitSpec] = []
+    for place, spec in enumerate(specs):
+        earlier = [one.unit for one in specs[:place]]
+        spare = tuple(name for name in earlier if name not in spec.needed)[-2:]
+        several = [one for one in specs[:place] if one.instances != 1 and one.unit in spec.needed]
+        on_node = Condition(attribute=NAME, operator=Operator.EQUAL, value=dice.pick(names))
+        shares = tuple(
+            dice.pick((Share(unit=one.unit, count=2), Share(unit=one.unit, where=(on_node,))))
+            for one in several if dice.chance(0.5)
+        )  # fmt: skip
+        changed = replace(
+            spec,
+            serialize=tuple(name for name in earlier if dice.chance(0.4)),
+            requires_any=spare if dice.chance(0.5) else (),
+            after_any=tuple(earlier[-2:]) if dice.chance(0.3) else (),
+            shares=shares,
+        )
+        found.append(changed)
+    return found
 
 
 def draw_company(dice: Dice, earlier: list[UnitName]) -> dict[str, Any]:

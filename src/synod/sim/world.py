@@ -26,6 +26,7 @@ from synod.sim.leases import LeaseChecker
 from synod.sim.machine import Machine, MakeNode
 from synod.sim.network import Network
 from synod.sim.sequence import SequenceChecker
+from synod.sim.turns import TurnChecker
 from synod.sim.violation import StuckError
 
 PORT: Final = 7000
@@ -79,6 +80,7 @@ class World:
             CopiesChecker(self.machines),
             OrderChecker(self.machines, self.clock),
             SequenceChecker(self.machines, self.clock),
+            TurnChecker(self.machines),
             BondChecker(self.machines, self.clock),
             self.grants,
             LeaseChecker(self.machines, self.clock),
