@@ -213,12 +213,6 @@ class FakeSystemd:
             asyncio.get_running_loop().call_soon(self.finish, name)
         return Message.new_method_return(message, "o", [self.job_path(number)])
 
-    def reset_failed(self, message: Message, name: str) -> Message:
-        if name not in self.units:
-            return self.refuse(message, NAME + ".NoSuchUnit", f"Unit {name} not loaded.")
-        self.set_state(name, "inactive", "dead")
-        return Message.new_method_return(message)
-
     def keep_loaded(self, message: Message, name: str) -> Message:
         if name not in self.units:
             return self.refuse(message, NAME + ".NoSuchUnit", f"Unit {name} not found.")
@@ -236,8 +230,6 @@ class FakeSystemd:
                 return Message.new_method_return(message)
             case "GetUnit":
                 return Message.new_method_return(message, "o", [unit_path(body[0])])
-            case "ResetFailedUnit":
-                return self.reset_failed(message, body[0])
             case "Reload":
                 self.signal(PATH, MANAGER, "Reloading", "b", [True])
                 self.signal(PATH, MANAGER, "Reloading", "b", [False])

@@ -226,10 +226,6 @@ async def test_small_calls(manager, systemd):
     await manager.ref_unit("db.service")
     await manager.unref_unit("db.service")
     assert systemd.calls[-2:] == [("RefUnit", ["db.service"]), ("UnrefUnit", ["db.service"])]
-    await manager.reset_failed("db.service")
-    assert systemd.units["db.service"].active == "inactive"
-    with pytest.raises(NoSuchUnitError):
-        await manager.reset_failed("none.service")
     assert (await manager.properties("db.service"))["Job"] == [0, "/"]
     assert await manager.soft_reboots() == 0
     systemd.properties["SoftRebootsCount"] = Variant("u", 3)

@@ -105,10 +105,6 @@ class Manager:
 
         return await self._jobs.run(enqueue, aside, is_urgent=urgent)
 
-    async def reset_failed(self, unit: UnitName) -> None:
-        """Forget a failure and the start counter; NoSuchUnitError when the unit is not loaded."""
-        await self._call("ResetFailedUnit", "s", unit)
-
     async def ref_unit(self, unit: UnitName) -> None:
         """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""
         await self._call("RefUnit", "s", unit)
