@@ -9,6 +9,7 @@ from scenario import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.desk import Desk
+from synod.engine.events import JobDropped
 from synod.engine.felling import Felling
 from synod.engine.initiative import Initiative
 from synod.engine.requests import MoveTo, ReleaseHold, RestartUnits, StartUnits
@@ -78,7 +79,7 @@ def test_the_cluster_finds_a_reason_meanwhile(key: str, absence: str, mishap: st
 
 @KEYS
 @pytest.mark.parametrize("home", "bc")
-def test_a_restart_that_gives_way_to_the_agents_stop_is_no_stop(key: str, home: str) -> None:
+def test_a_restart_that_is_heard_of_when_the_lease_is_over_is_no_stop(key: str, home: str) -> None:
     world = running(key, home)
     world["c"].freeze_agent(2500 * MSEC)
     world.run(2400 * MSEC)
@@ -120,12 +121,20 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
     assert not Initiative(desk, felling).is_first(replace(question, since=None))
 
 
-def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way() -> None:
-    """That is a restart, where the agent's stop gets to PID 1 before the unit is read for the question."""
-    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    initiative, desk.now = Initiative(desk, Felling(desk)), Usec(10 * SEC)
-    desk.stop(u("web"))
-    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(9 * SEC))
-    assert initiative.is_before_ours(question)
-    initiative.job_dropped(u("web"))
-    assert not initiative.is_before_ours(question)
+@pytest.mark.parametrize(("has_given_way", "word"), [(True, Desired.STARTED), (False, Desired.STOPPED)])
+def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way(has_given_way: bool, word: Desired) -> None:
+    """That is a restart, where the agent's stop gets to PID 1 before the unit is read for the question.
+
+    The simulator reads at the moment of the question, so the events are fed by hand.
+    """
+    world = running("requires", "b")
+    agent = world["c"].agent
+    assert agent is not None
+    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(agent.node.desk.now - MSEC))
+    world.grants.words.stopped[u("web")] = None  # the checker has seen no command
+    agent.node.desk.stop(u("web"))
+    if has_given_way:
+        agent.step(JobDropped(unit=u("web"), is_late=False))
+    agent.ask(question, lambda status, text: None)
+    world.run(SEC)
+    assert row(world, "web").desired is word
