@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A stop that an agent hears of late is an administrator's, whatever reasons the agent has found by then."""
 
+from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 from scenario import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u, where
 
-from synod.base.ids import NodeName
+from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.desk import Desk
 from synod.engine.events import JobDropped
@@ -119,6 +120,36 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
     question = ReleaseHold(unit=u("web"), job="stop", since=Usec(10 * SEC))
     assert Initiative(desk, felling).is_first(question) is is_first
     assert not Initiative(desk, felling).is_first(replace(question, since=None))
+
+
+@pytest.mark.parametrize("second", [bound_of, mirror_of])
+@pytest.mark.parametrize("is_over", [False, True])
+def test_a_second_stop_of_a_target_does_not_hide_the_first(
+    second: Callable[[UnitName], UnitName], is_over: bool
+) -> None:
+    """A provider is seen to be down, and its barrier comes; the hold began to stop in between."""
+    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    felling, desk.specs, desk.now = Felling(desk), {u("web"): BOUND_WEB}, Usec(10 * SEC)
+    desk.note(BOUND)
+    job = felling.stop(u("db"), BOUND.unit)
+    desk.now = Usec(desk.now + 4 * MSEC)
+    if is_over:
+        desk.note(replace(BOUND, active="inactive"))
+        felling.job_done(job)
+    felling.stop(u("db"), second(u("db")))
+    desk.stop(u("web"))
+    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
+    assert not Initiative(desk, felling).is_first(question)
+
+
+def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
+    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    felling, desk.specs, desk.now = Felling(desk), {u("web"): BOUND_WEB}, Usec(SEC)
+    felling.job_done(felling.stop(u("db"), BOUND.unit))
+    desk.note(BOUND)
+    desk.now = Usec(10 * SEC)
+    felling.stop(u("db"), BOUND.unit)
+    assert Initiative(desk, felling).is_first(ReleaseHold(unit=u("web"), job="stop", since=Usec(9 * SEC)))
 
 
 @pytest.mark.parametrize(("has_given_way", "word"), [(True, Desired.STARTED), (False, Desired.STOPPED)])

@@ -21,9 +21,12 @@ class Felling:
 
     def __init__(self, desk: Desk) -> None:
         self._desk = desk
-        self._jobs: dict[int, UnitName] = {}
+        self._jobs: dict[int, tuple[UnitName, UnitName]] = {}
+        """The provider and the target of each."""
         self._begun: dict[UnitName, Usec] = {}
+        """By provider its last stop; by target the first one since that was up."""
         self._ended: dict[UnitName, Usec] = {}
+        """By provider and by target."""
         self.gated: Final[dict[UnitName, int]] = {}
         """Units whose gates wait for an answer, with how many."""
         self.unseen: Final[dict[UnitName, UnitName]] = {}
@@ -31,18 +34,29 @@ class Felling:
 
     def stop(self, provider: UnitName, target: UnitName) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
-        job = self._desk.run("stop", target)
-        self._jobs[job], self._begun[provider] = provider, self._desk.now
+        desk = self._desk
+        is_again = target in self._begun and (self._is_stopping(target) or desk.seen(target).is_down)
+        self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), desk.now)
+        job = desk.run("stop", target)
+        self._jobs[job] = (provider, target)
         return job
 
-    def begun(self, provider: UnitName) -> Usec:
-        """Say when this agent last asked for that; 0 if it never has."""
-        return self._begun.get(provider, Usec(0))
+    def begun(self, target: UnitName) -> Usec:
+        """Say since when this agent has been stopping a target, or was last; 0 if it never has."""
+        return self._begun.get(target, Usec(0))
+
+    def was_stopping(self, target: UnitName, at: Usec) -> bool:
+        """Whether the stop of a target was under way at some time, as far as this agent has heard."""
+        has_begun = target in self._begun and self._begun[target] <= at
+        return has_begun and (self._is_stopping(target) or self._ended[target] >= at)
+
+    def _is_stopping(self, name: UnitName) -> bool:
+        return any(name in names for names in self._jobs.values())
 
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
-        if job in self._jobs:
-            self._ended[self._jobs.pop(job)] = self._desk.now
+        for name in self._jobs.pop(job, ()):
+            self._ended[name] = self._desk.now
 
     def is_shut_out(self, unit: UnitName) -> bool:
         """Whether a unit is down, or waits at its closed gate."""
@@ -73,4 +87,4 @@ class Felling:
         """Whether news may still come of what a stop has done that was not over before ``since``."""
         long_ago = self._desk.now - NEWS_USEC
         lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)
-        return any(name in self._jobs.values() or self._ended[name] >= since for name in lately)
+        return any(self._is_stopping(name) or self._ended[name] >= since for name in lately)

@@ -11,7 +11,7 @@ from synod.base.usec import Usec
 from synod.engine.desk import Desk
 from synod.engine.felling import Felling
 from synod.engine.requests import ReleaseHold
-from synod.model.unit import bound_of
+from synod.model.unit import bound_of, mirror_of
 
 
 class Initiative:
@@ -39,10 +39,12 @@ class Initiative:
         spec, since = self._desk.spec(request.unit), request.since
         if spec is None or since is None or not self.is_before_ours(request):
             return False
-        earlier = [name for name in spec.needed if self._felling.begun(name) <= since]
-        if any(name in spec.binds_to and not self._desk.seen(bound_of(name)).is_up for name in earlier):
+        felling, bound = self._felling, map(bound_of, spec.binds_to)
+        if any(felling.begun(target) <= since and not self._desk.seen(target).is_up for target in bound):
             return False
-        return not self._felling.may_tell(earlier, since) and not any(map(self._has_fallen, spec.needed))
+        targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
+        is_felled = any(felling.was_stopping(target, since) for target in targets)
+        return not is_felled and not any(map(self._has_fallen, spec.needed))
 
     def _has_fallen(self, provider: UnitName) -> bool:
         """Whether a provider on this node goes down, or is, not by the cluster: PID 1 may pass that on."""
