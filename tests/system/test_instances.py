@@ -187,3 +187,25 @@ def test_a_part_goes_down_only_with_the_last_of_several_providers(cluster: Clust
         cluster.wait(lambda: cluster.active("any.service") == cluster.active("part.service") == [], "down")
         cluster.ok("node1", "systemctl", "start", "one.service")
         cluster.wait(lambda: cluster.active("part.service") == ["node3"], "the part is back")
+
+
+@pytest.mark.parametrize("instances", ["1", "all"])
+def test_of_two_wanted_rivals_the_same_runs_as_on_one_node(cluster: Cluster, instances: str) -> None:
+    both = "Wants=old{0}.service new{0}.service\nAfter=old{0}.service new{0}.service\n".format
+    units = {
+        "old.service": f"[X-Synod]\nNodes=node1\n{SERVICE}",
+        "new.service": f"[X-Synod]\nNodes=node2\nConflicts=old.service\n{SERVICE}",
+        "both.service": f"[X-Synod]\nNodes=node3\nInstances={instances}\n{both('')}{SERVICE}",
+        "old-here.service": SERVICE,
+        "new-here.service": f"[Unit]\nConflicts=old-here.service\n{SERVICE}",
+        "both-here.service": f"[Unit]\n{both('-here')}{SERVICE}",
+    }
+    with cluster.units(units):
+        for suffix, home in ("-here", "node3"), ("", "node2"):
+            runs = set()
+            for _ in range(2):  # the second time with the winner up
+                cluster.ok("node3", "timeout", "20", "systemctl", "restart", f"both{suffix}.service")
+                cluster.settle()
+                assert [cluster.active(f"{name}{suffix}.service") for name in ("old", "new")] == [[], [home]]
+                runs.add(cluster.invocation(home, f"new{suffix}.service"))
+            assert len(runs) == 1

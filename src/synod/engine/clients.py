@@ -284,7 +284,9 @@ class Clients:
         has_failed = is_known and self._readiness.under_way(one.unit) == {AUTO_RESTART}
         is_in_vain = one.is_optional and not self._judge.is_rising(one.unit)
         is_over = has_failed or (isinstance(one.request, Want) and self._launches.is_over(one))
-        if is_in_vain or (is_over and self._is_optional(one.request)):
+        is_unasked = isinstance(one.request, Want) and self._desk.row(one.unit).desired is None
+        is_left_out = is_known and is_unasked and self._judge.has_rival(one.unit)
+        if is_in_vain or is_left_out or (is_over and self._is_optional(one.request)):
             self.lobby.end(one, ExitStatus.FAILURE, text)
         else:
             self.lobby.show(one, text)

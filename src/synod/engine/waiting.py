@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """One local client that waits for a start or a stop: what it asked, and what it was told so far."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -25,6 +25,8 @@ class Waiting:
     """Whether the wish is in the log: before that, an old failure is no verdict."""
     is_saying: bool = False
     """Whether a wish of its own is on its way into the log."""
+    said: dict[UnitName, None] = field(default_factory=dict)
+    """What it has wished for, and does not look at again: two wishes may undo each other."""
     is_optional: bool = False
     """Whether a start of the cluster's own has brought an await along that it can do without (Wants=)."""
     shown: str = ""

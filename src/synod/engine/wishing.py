@@ -25,7 +25,7 @@ from synod.model.rows import barred
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
-from synod.model.wishes import pulled_in
+from synod.model.wishes import Wishes, pulled_in
 
 
 class Wishing:
@@ -52,12 +52,25 @@ class Wishing:
 
     def begin(self, one: Waiting) -> None:
         """Say the wish of a client now, or put it off."""
-        if isinstance(one.request, Want):
+        if isinstance(one.request, Want) and self._is_left_out(one.unit):
+            text = f"{one.unit} is left out: the same start starts a unit that conflicts with it"
+            self._lobby.end(one, ExitStatus.FAILURE, text)
+        elif isinstance(one.request, Want):
             one.wish_at = Usec(self._desk.now + GATE_USEC)
         elif self._is_log_behind(one):
             one.wish_at = Usec(self._desk.now + NEWS_USEC)
         else:
             self._say(one)
+
+    def _is_left_out(self, provider: UnitName) -> bool:
+        """Whether no unit of this node would start a provider; an await does not say whose it is."""
+        desk = self._desk
+        users = [name for name in desk.state.edges.named_by.get(provider, ()) if name in desk.specs]
+        return bool(users) and all(self._leaves_out(name, provider) for name in users)
+
+    def _leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
+        state = self._desk.state
+        return Wishes(state.rows, state.edges, state.applied).leaves_out(unit, provider)
 
     def break_tie(self, one: Waiting) -> None:
         """Let the log decide between two claims: the later word counts."""
@@ -105,7 +118,8 @@ class Wishing:
             one.overrules = self._desk.row(request.unit).revision
             if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
                 return self._propose(one, [request.unit], Desired.STARTED)
-            return self._say_if_needed(one, spec.pulled_in, self._lacking(spec))
+            providers = tuple(name for name in spec.pulled_in if not self._leaves_out(one.unit, name))
+            return self._say_if_needed(one, providers, self._lacking(spec))
         known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
         is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
         # What a new agent has replayed so far may be of long ago.
@@ -117,7 +131,8 @@ class Wishing:
         self, one: Waiting, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
     ) -> None:
         idle = dict.fromkeys((*lacking, *filter(self._is_idle, units)))
-        self.unsaid.enter(one, [name for name in units if name not in idle])
+        one.said |= idle
+        self.unsaid.enter(one, [name for name in units if name not in one.said])
         if idle or not isinstance(one.request, StartUnits):  # synodctl has the log's word, or none
             self._propose(one, list(idle), Desired.STARTED)
 

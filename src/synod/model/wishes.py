@@ -218,6 +218,17 @@ class Wishes:
 
     # What a start reaches
 
+    def leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a start goes on without a unit that it names, for a conflict; this changes nothing."""
+        conflicts, rows = self._edges.conflicts, self._rows
+        if not conflicts or unit not in rows or provider not in rows:
+            return False
+        if not any(name in conflicts for name in pulled_in(rows, provider)):
+            return False
+        # Whether a Requisite= runs, of this unit or of its rival, the log may not have heard yet.
+        starts = (self._agree(unit, is_patient=is_patient)[0] for is_patient in (True, False))
+        return all(found and provider not in found for found in starts)
+
     def _agree(self, unit: UnitName, *, is_patient: bool) -> tuple[dict[UnitName, None], str]:
         """Return what a start reaches, without what cannot start with it; or nothing, and why."""
         ruled_out: dict[UnitName, str] = {}
@@ -230,16 +241,18 @@ class Wishes:
                 return {}, reason
             ruled_out[name] = reason
 
-    def _reach(self, unit: UnitName, ruled_out: dict[UnitName, str]) -> dict[UnitName, None]:
-        """List a unit and what its start starts, first what it cannot do without."""
+    def _reach(
+        self, unit: UnitName, ruled_out: dict[UnitName, str], *, is_strict: bool = False
+    ) -> dict[UnitName, None]:
+        """List a unit and what its start starts: first what it cannot do without, or that alone."""
         found: dict[UnitName, None] = {unit: None}
-        for is_strict in (True, False):
+        for is_firm in (True,) if is_strict else (True, False):
             queue = list(found)
             for current in queue:
                 spec = self._rows[current].spec
                 if spec is None:
                     continue
-                for name in (*spec.requires, *spec.binds_to) if is_strict else spec.pulled_in:
+                for name in (*spec.requires, *spec.binds_to) if is_firm else spec.pulled_in:
                     row = self._rows.get(name)
                     is_known = row is not None and row.spec is not None
                     if is_known and name not in found and name not in ruled_out:
@@ -261,9 +274,17 @@ class Wishes:
                     return name, f"{name} needs {other} to run already (Requisite=), and it does not"
             for other in self._edges.conflicts.get(name, ()):
                 if other in earlier:
-                    return name, f"{name} conflicts with {other}, and one start would start both"
+                    return self._loser(other, name, start=next(iter(found)))
             earlier[name] = None
         return UnitName(""), ""
+
+    def _loser(self, first: UnitName, second: UnitName, *, start: UnitName) -> tuple[UnitName, str]:
+        """Say which of two rivals is left out: of two that are only wanted, the one that the other names."""
+        specs = filter(None, (self._rows[first].spec, self._rows[second].spec))
+        naming = [spec.unit for spec in specs if first in spec.conflicts or second in spec.conflicts]
+        is_beaten = naming == [second] and first not in self._reach(start, {}, is_strict=True)
+        loser, winner = (first, second) if is_beaten else (second, first)
+        return loser, f"{loser} conflicts with {winner}, and one start would start both"
 
     def _lack(self, spec: UnitSpec, ruled_out: dict[UnitName, str]) -> str:
         """Say what a unit cannot do without, and cannot have; of a choice one that runs will do."""
