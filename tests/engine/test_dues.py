@@ -313,3 +313,15 @@ def test_nor_is_a_shutdown_that_cancels_it(monkeypatch: pytest.MonkeyPatch) -> N
     world["c"].services.shut_down(lambda: None)
     world.run(3 * SEC)
     assert row(world, "web").is_wanted
+
+
+def test_a_wish_that_waits_for_the_log_brings_no_flood_of_jobs() -> None:
+    world = waiting(1)
+    assert is_listening(world)
+    lines: list[str] = []
+    world.say = lines.append
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.synodctl("c", StartUnits(unit=u("web"), is_waiting=True))
+    world["c"].reload(world.specs)  # any news of the unit will do
+    world.run(SEC)
+    assert sum("RunJob" in line for line in lines) <= 2

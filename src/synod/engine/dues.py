@@ -144,8 +144,8 @@ class Dues:
                 self._note_raised(unit)
         elif self._memos.of(target).is_owed:
             pass
-        elif unit in self._barriers.paused or desk.seen(target).is_up:
-            self._raise(unit, due)
+        elif (unit in self._barriers.paused or desk.seen(target).is_up) and not self._proposals.wished(unit):
+            self._raise(unit, due)  # beside a wish it is forgotten at every look, and each job brings one
         else:
             self._later.setdefault(unit, Usec(desk.now + WAIT_USEC))
 
