@@ -242,6 +242,36 @@ def test_the_first_instance_that_is_up_does_not_end_the_turn_of_the_second() -> 
     assert order.index("db active b") < order.index("web activating")
 
 
+def test_a_failure_ends_a_turn_though_restart_tries_again() -> None:
+    world = cluster(on("db", "b"), on("web", "c", serialize="db"))
+    behave(world, "db", failures=1000, restart_usec=SEC)
+    world.systemctl("b", "start", u("db"))
+    world.run(SEC // 2)
+    assert world.wait(world.systemctl("c", "start", u("web")), 3 * SEC).status == 0
+
+
+def test_a_gate_that_opens_again_before_restart_tries_takes_one_turn() -> None:
+    db = on("db", "b", requires="disk", after="disk", serialize="web")
+    world = cluster(on("disk", "a"), db, on("web", "c"))
+    behave(world, "db", failures=1, restart_usec=5 * SEC)
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(2 * SEC)
+    entries = len(world.log.committed)
+    world["a"].services.crash(u("disk"))
+    world.run(6 * SEC)
+    assert (where(world, "db"), len(world.log.committed) < entries + 20) == ("b", True)
+
+
+def test_what_goes_down_with_another_in_its_start_keeps_no_turn() -> None:
+    world = cluster(on("disk", "a"), on("db", "b", part_of="disk"), on("web", "c", serialize="db"))
+    behave(world, "db", start_usec=3 * SEC)
+    systemctl(world, "a", "start", "disk")
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(SEC)
+    systemctl(world, "a", "stop", "disk")
+    assert world.wait(world.systemctl("c", "start", u("web")), 5 * SEC).status == 0
+
+
 def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
     world = cluster(on("db", "b"), on("web", "c", after="db", serialize="db"))
     systemctl(world, "c", "start", "web")

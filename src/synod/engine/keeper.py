@@ -29,7 +29,7 @@ from synod.model import adoption
 from synod.model.command import Desired, Ending, Release
 from synod.model.memo import Memo
 from synod.model.rows import Grant
-from synod.model.unit import DOWN_JOBS, UP_STATES, LocalUnit, hold_of
+from synod.model.unit import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
 
 PRIORITY_WARNING: Final = 4
 PRIORITY_NOTICE: Final = 5
@@ -160,7 +160,8 @@ class Keeper:
     def _end_turn(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Let others start when the start of a unit is over, or will not come as things are."""
         is_idle = seen.is_still and not (self.is_open(unit) or self._desk.is_in_doubt(unit))  # jobs or not
-        if self._turns.has(unit, grant) and (seen.is_up or (is_idle and not self._judge.may_start(unit))):
+        is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
+        if self._turns.has(unit, grant) and (is_over or (is_idle and self._judge.is_kept_down(unit))):
             self._turns.end(unit, grant)
 
     def _flaw(self, unit: UnitName) -> str:

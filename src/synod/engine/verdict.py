@@ -140,6 +140,10 @@ class Judge:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
         return self._desk.holder(unit) is not None
 
+    def is_kept_down(self, unit: UnitName) -> bool:
+        """Whether a unit that is down will not be started as things are."""
+        return self.is_held(unit) or not self.may_start(unit)
+
     def _awaits_company(self, unit: UnitName) -> bool:
         """Whether a unit has just gone down with another one that is about to come back.
 
