@@ -173,13 +173,17 @@ def test_what_has_lost_its_annotation_goes_down_after_its_dependants() -> None:
     assert order.index("web inactive") < order.index("db deactivating") < order.index("disk deactivating")
 
 
-def test_the_log_hears_what_became_of_an_instance_while_it_had_no_annotation() -> None:
+@pytest.mark.parametrize("is_agent_new", [False, True])
+def test_the_log_hears_what_became_of_an_instance_while_it_had_no_annotation(is_agent_new: bool) -> None:
     world = cluster(on("db", "a", "b", instances=None))
     behave(world, "db", start_usec=2 * SEC)
     world.run(2 * SEC)
     world.systemctl("b", "start", u("db"))
     world.run(500 * MSEC)
     forget(world, "b", "db")
+    if is_agent_new:
+        world["b"].kill_agent()
+        world.run(3 * SEC)
     world["b"].reload(world.specs)
     world.run(SEC)
-    assert row(world, "db").observed["b"] == "active"
+    assert row(world, "db").observed["b"] == world["b"].services.show(u("db")).active

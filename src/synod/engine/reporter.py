@@ -142,7 +142,7 @@ class Reporter:
         book = desk.state.specs
         changed = [unit for unit, spec in desk.specs.items() if not book.is_same(known.get(unit, ""), spec)]
         gone = [unit for unit in known if unit not in desk.specs]
-        for unit in (unit for unit in changed if unit in self._observed):
+        for unit in (unit for unit in changed if desk.me in desk.row(unit).observed):
             self.unit_seen(unit)  # nothing was told of it while it had no annotation
         news = [unit for unit in sorted([*changed, *gone]) if not desk.is_in_doubt(unit)]
         if len(news) < len(changed) + len(gone):
