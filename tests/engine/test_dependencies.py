@@ -282,6 +282,14 @@ def test_a_circle_of_failures_comes_to_an_end() -> None:
     assert runs == (world["a"].services.runs(u("db")), world["b"].services.runs(u("web"))) == (5, 5)
 
 
+def test_so_does_one_through_a_unit_that_stays_up() -> None:
+    world = cluster(on("db", "a", on_failure="web"), on("web", "b", wants="db"))
+    behave(world, "db", failures=1000)
+    systemctl(world, "c", "start", "db")
+    world.run(10 * SEC)
+    assert (world["a"].services.runs(u("db")), where(world, "web")) == (6, "b")
+
+
 # Upholds= and StopWhenUnneeded=
 
 

@@ -337,6 +337,8 @@ class Wishes:
         if names and (command := self._felled_by(row)) is not None:
             # It comes back without a word of its own: the circle, if it is one, leads through that command.
             path = (*command.causes, *names, row.unit)
+        if path.count(row.unit) > CIRCLES_MAX:
+            return  # what it names stays up, and pulls it in again
         for name in names:
             known = self._rows.get(name)
             if path.count(name) < CIRCLES_MAX and known is not None and known.spec is not None:
