@@ -315,6 +315,10 @@ def waits_for_no_turn(patch: Patch) -> None:
     patch.setattr(Turns, "is_free", lambda self, unit, grant: True)
 
 
+def gives_turns_back_unused(patch: Patch) -> None:
+    patch.setattr(Judge, "is_kept_down", lambda self, unit: True)
+
+
 def takes_any_instance_for_enough(patch: Patch) -> None:
     patch.setattr(Readiness, "suffice", lambda self, holders, provider, spec: bool(holders))
 
@@ -535,6 +539,7 @@ def commits_alone(patch: Patch) -> None:
         (waits_for_no_earlier_start, start_while_an_earlier_one_starts, "I3 start: .* before"),
         (waits_for_no_later_stop, stop_while_a_later_one_restarts, "I3 stop: .* before"),
         (waits_for_no_turn, two_that_take_turns, "I3 turn"),
+        (gives_turns_back_unused, two_that_take_turns, "flood"),
         (takes_any_instance_for_enough, start_that_needs_two_instances, r"I3 start: .*\+2"),
         (takes_providers_for_up, start_and_stop_with_a_choice, "I8 start: .* any"),
         (answers_barriers_at_once, start_and_stop_with_a_choice, "I3 stop"),

@@ -16,6 +16,7 @@ from synod.model.rows import Row
 from synod.model.shares import Share
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from synod.model.turns import has_turn
 from synod.model.unit import UP_STATES
 from synod.model.wishes import Wishes
 from synod.sim.checkers import has_share, is_active
@@ -151,7 +152,9 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
 
 
 def _untold(world: World, row: Row) -> str:
-    """Say where the log is wrong about what runs everywhere: rivals and requisites go by it."""
+    """Say where the log is wrong about a turn, or about what runs everywhere: others go by it."""
+    if has_turn(row):
+        return f"{row.unit} keeps its turn to start"
     names = row.reports if row.spec is not None and not row.spec.is_exclusive else ()
     for name in names:
         if (row.observed.get(name) in UP_STATES) != is_active(world[name], row.unit):

@@ -13,6 +13,7 @@ from synod.engine.requests import (
     Drain,
     MoveTo,
     PauseAll,
+    RestartUnits,
     SayProperty,
     SayTicket,
     StartUnits,
@@ -20,6 +21,7 @@ from synod.engine.requests import (
 )
 from synod.model.command import TicketVerb
 from synod.model.properties import PROPERTIES, STRATEGY
+from synod.model.unit import AUTO_RESTART
 from synod.sim.checkers import is_active
 from synod.sim.machine import Machine
 from synod.sim.world import World
@@ -195,6 +197,38 @@ def _stop_everywhere(world: World, machine: Machine, deed: Deed) -> None:
     world.synodctl(machine.name, StopUnits(unit=deed.unit, is_waiting=deed.amount < 500))
 
 
+def _restart_everywhere(world: World, machine: Machine, deed: Deed) -> None:
+    world.synodctl(machine.name, RestartUnits(unit=deed.unit))
+
+
+def _reload_unit(world: World, machine: Machine, deed: Deed) -> None:
+    for other in world.machines.values():
+        if is_active(other, deed.unit):
+            world.systemctl(other.name, "reload", deed.unit)
+
+
+def _cancel(world: World, machine: Machine, deed: Deed) -> None:
+    if (busy := _with_job(world, deed)) is not None:
+        world.systemctl(busy.name, "cancel", deed.unit)
+
+
+def _time_out(world: World, machine: Machine, deed: Deed) -> None:
+    if (busy := _with_job(world, deed)) is not None:
+        world.grants.words.cut_short[deed.unit] = None
+        busy.services.time_out(deed.unit)
+
+
+def _with_job(world: World, deed: Deed) -> Machine | None:
+    """Return a machine on which the unit has a job; not that of a shutdown, nor that of Restart=.
+
+    Without the latter PID 1 leaves a unit in auto-restart for ever, with or without a cluster.
+    """
+    machines = (one for one in world.machines.values() if one.is_on and not one.is_going_down)
+    shown = ((one, one.services.show(deed.unit)) for one in machines)
+    busy = [one for one, seen in shown if seen.job and seen.sub != AUTO_RESTART]
+    return busy[deed.amount % len(busy)] if busy else None
+
+
 def _stop_agent(world: World, machine: Machine, deed: Deed) -> None:
     if not machine.is_going_down:  # else its drain would wait for minutes
         machine.stop_agent()
@@ -276,6 +310,10 @@ _DEEDS: Final[dict[str, _Deed]] = {
     "move": _move,
     "startd": _start_everywhere,
     "stopd": _stop_everywhere,
+    "restartd": _restart_everywhere,
+    "reloadunit": _reload_unit,
+    "cancel": _cancel,
+    "timeout": _time_out,
     "agent": _stop_agent,
     "weather": _weather,
     "reload": _reload,

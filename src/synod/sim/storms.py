@@ -5,7 +5,7 @@ A run is: form a cluster, let things happen, repair everything, and see the clus
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from synod.base.ids import NodeName, UnitName
@@ -13,26 +13,23 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.node import Node
 from synod.engine.requests import SayAttribute, SayTicket
 from synod.ledger.pair import PAIR
-from synod.model.attributes import NAME, Condition, Operator, Preference
+from synod.model.attributes import Preference
 from synod.model.command import TicketVerb
 from synod.model.company import Company
 from synod.model.room import Use
-from synod.model.shares import Share
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.aftermath import agree, calm, converge
 from synod.sim.clock import Dice
 from synod.sim.deeds import TICKET, Deed, do
 from synod.sim.definitions import Behaviour
 from synod.sim.machine import MakeNode
+from synod.sim.rarities import with_meddling, with_rare_keys
 from synod.sim.schedules import choose, name_storm
 from synod.sim.violation import StuckError, ViolationError
 from synod.sim.world import World
 
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
-
-CHOOSY: Final = 0.3
-"""The share of storms whose units have the keys that systemd has not."""
 
 SHORT_REST_USEC: Final = 2 * USEC_PER_SEC
 LONG_REST_USEC: Final = 12 * USEC_PER_SEC
@@ -164,31 +161,7 @@ def draw_specs(dice: Dice, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 shutdown_wait_usec=dice.fork("shutdown", unit).pick((0, 0, 0, 0, 20 * USEC_PER_SEC, None)),
             )
         )
-    is_choosy = dice.fork("beyond").chance(CHOOSY)
-    return draw_choices(dice.fork("choices"), specs, names) if is_choosy else specs
-
-
-def draw_choices(dice: Dice, specs: list[UnitSpec], names: tuple[NodeName, ...]) -> list[UnitSpec]:
-    """Add what systemd has no word for: turns, one of several providers, and certain instances of one."""
-    found: list[UnitSpec] = []
-    for place, spec in enumerate(specs):
-        earlier = [one.unit for one in specs[:place]]
-        spare = tuple(name for name in earlier if name not in spec.needed)[-2:]
-        several = [one for one in specs[:place] if one.instances != 1 and one.unit in spec.needed]
-        on_node = Condition(attribute=NAME, operator=Operator.EQUAL, value=dice.pick(names))
-        shares = tuple(
-            dice.pick((Share(unit=one.unit, count=2), Share(unit=one.unit, where=(on_node,))))
-            for one in several if dice.chance(0.5)
-        )  # fmt: skip
-        changed = replace(
-            spec,
-            serialize=tuple(name for name in earlier if dice.chance(0.4)),
-            requires_any=spare if dice.chance(0.5) else (),
-            after_any=tuple(earlier[-2:]) if dice.chance(0.3) else (),
-            shares=shares,
-        )
-        found.append(changed)
-    return found
+    return with_rare_keys(dice, specs, names)
 
 
 def draw_company(dice: Dice, earlier: list[UnitName]) -> dict[str, Any]:
@@ -329,7 +302,7 @@ def make_storm(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeN
     room = dice.fork("memory")
     is_scarce = any(spec.uses for spec in world.specs.values())
     memory = {name: room.between(2, 6) for name in names} if is_scarce else {}
-    return Storm(world, deeds, rest_usec, kept, memory)
+    return Storm(world, with_meddling(dice, deeds), rest_usec, kept, memory)
 
 
 def play(storm: Storm) -> World:

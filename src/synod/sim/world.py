@@ -22,6 +22,7 @@ from synod.sim.bonds import BondChecker
 from synod.sim.checkers import Checker, CopiesChecker, LogChecker, OrderChecker, is_active
 from synod.sim.clock import Clock, Dice
 from synod.sim.exclusive import GrantChecker
+from synod.sim.floods import FloodChecker
 from synod.sim.leases import LeaseChecker
 from synod.sim.machine import Machine, MakeNode
 from synod.sim.network import Network
@@ -84,6 +85,7 @@ class World:
             BondChecker(self.machines, self.clock),
             self.grants,
             LeaseChecker(self.machines, self.clock),
+            FloodChecker(self.clock),
         )
         for name in map(NodeName, nodes):
             dice = self.dice.fork("machine", name)
