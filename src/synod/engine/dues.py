@@ -40,6 +40,8 @@ class Dues:
         """When units get their targets, the earliest first."""
         self._rising: dict[UnitName, Memo] = {}
         """Targets that were asked for, with what they will stand for."""
+        self._refused: dict[UnitName, None] = {}
+        """Those of ``_later`` whose target did not come up."""
         self._falling: dict[UnitName, None] = {}
         self._heard: dict[UnitName, bool] = {}
         """Stops of exclusive units, and whether their wishes are on the way into the log."""
@@ -138,11 +140,12 @@ class Dues:
             self._forget(unit)
         if due == BLANK:
             self._later.pop(unit, None)
+            self._refused.pop(unit, None)
             self._lower(unit)
         elif unit in self._rising:
             if not desk.is_being_started(target):
                 self._note_raised(unit)
-        elif self._memos.of(target).is_owed:
+        elif self._memos.of(target).is_owed or unit in self._refused:
             pass
         elif (unit in self._barriers.paused or desk.seen(target).is_up) and not self._proposals.wished(unit):
             self._raise(unit, due)  # beside a wish it is forgotten at every look, and each job brings one
@@ -151,6 +154,7 @@ class Dues:
 
     def _raise(self, unit: UnitName, due: Memo) -> None:
         self._later.pop(unit, None)
+        self._refused.pop(unit, None)
         if due != BLANK:
             self._rising[unit] = due
             self._falling.pop(unit, None)
@@ -161,7 +165,7 @@ class Dues:
         if target.is_up:
             self._memos.leave(target.unit, due)
         else:
-            self._later[unit] = Usec(self._desk.now + WAIT_USEC)
+            self._later[unit], self._refused[unit] = Usec(self._desk.now + WAIT_USEC), None
 
     def _lower(self, unit: UnitName) -> None:
         """Stop a target that stands for nothing, but not in the way of the unit's start."""

@@ -53,6 +53,8 @@ class Guard:
         self._holder = holder
         self._job: tuple[int, str] | None = None
         self._lit_at: Usec | None = None
+        self._is_damp = False
+        """Whether the fuse was started in vain since the last renewal: at once it would only fail again."""
         self._was_fresh = False
         self._has_file: bool | None = None
 
@@ -81,6 +83,7 @@ class Guard:
 
     def renewed(self) -> None:
         """Feed the fuse: the lease was renewed just now."""
+        self._is_damp = False
         if self._is_burning:
             self._desk.put(FeedFuse(until=self._lease.fed_until))
 
@@ -123,7 +126,7 @@ class Guard:
         is_bound = desk.state.nodes[desk.me].state in BOUND
         is_wanted = is_holding or desk.is_doomed or (self._lease.is_fresh and self._holder.has_grants)
         is_needed = is_bound and self._needs_fuse and is_wanted
-        if is_needed and not self._is_burning and self._lease.is_fresh:
+        if is_needed and not self._is_burning and self._lease.is_fresh and not self._is_damp:
             self._run("start")
         elif self._is_burning and not is_needed and desk.is_registered:
             # Before, the log is a replay: it may not know yet of a promise, nor of units that run here under
@@ -143,7 +146,8 @@ class Guard:
     def job_done(self, job: int) -> None:
         """Note that the fuse was lit or put out."""
         if self._job is not None and job == self._job[0]:
-            self._job = None
+            was_start, self._job = self._job[1] == "start", None
+            self._is_damp = was_start and not self._is_burning
             self._desk.touch(self._desk.specs)
 
     def _tell(self) -> None:
