@@ -142,8 +142,9 @@ class Reporter:
         book = desk.state.specs
         changed = [unit for unit, spec in desk.specs.items() if not book.is_same(known.get(unit, ""), spec)]
         gone = [unit for unit in known if unit not in desk.specs]
-        for unit in (unit for unit in changed if desk.me in desk.row(unit).observed):
-            self.unit_seen(unit)  # nothing was told of it while it had no annotation
+        for unit in (*changed, *(unit for unit in desk.specs if unit not in self._observed)):
+            if desk.me in desk.row(unit).observed:
+                self.unit_seen(unit)  # its news may have come while this agent knew no annotation of it
         news = [unit for unit in sorted([*changed, *gone]) if not desk.is_in_doubt(unit)]
         if len(news) < len(changed) + len(gone):
             self._compared = None  # whether the rest runs is known when it was read
