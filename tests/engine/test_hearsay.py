@@ -41,6 +41,7 @@ def is_missed(world: World) -> bool:
 def fall_silent(world: World, *, datagrams: bool) -> None:
     """Let a believe that the stream of b fell silent, and its datagrams pass or not."""
     world.network.datagrams.loss_chance = 0.0 if datagrams else 1.0
+    world.floods.is_excused = True  # the stream still carries b's word that it is back, each time at once
     agent(world, "a").lost(B, is_silent=True)
 
 

@@ -25,13 +25,15 @@ class FloodChecker(Checker):
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self.is_excused = False
+        """For a test that forges what no machine does."""
         self._second = 0
         self._counts: Counter[tuple[NodeName, type]] = Counter()
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Count what a step has asked for."""
         for effect in effects:
-            if not isinstance(effect, RunJob | Look | WriteGrant | Persist):
+            if self.is_excused or not isinstance(effect, RunJob | Look | WriteGrant | Persist):
                 continue
             if self._second != self._clock.now // USEC_PER_SEC:
                 self._second, self._counts = self._clock.now // USEC_PER_SEC, Counter()

@@ -76,6 +76,7 @@ class World:
         self.steps = 0
         self.log = LogChecker(self.machines)
         self.grants = GrantChecker(self.machines, self.log)
+        self.floods = FloodChecker(self.clock)
         self._checkers: tuple[Checker, ...] = (
             self.log,
             CopiesChecker(self.machines),
@@ -85,7 +86,7 @@ class World:
             BondChecker(self.machines, self.clock),
             self.grants,
             LeaseChecker(self.machines, self.clock),
-            FloodChecker(self.clock),
+            self.floods,
         )
         for name in map(NodeName, nodes):
             dice = self.dice.fork("machine", name)
