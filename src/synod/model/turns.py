@@ -3,7 +3,7 @@
 
 Law 1: a turn belongs to a grant. It ends when its holder says so, and with the grant: then nothing starts.
 Law 2: nobody takes a turn while another unit has one that either of the two has Serialize= of.
-Law 3: the instances of one unit do not wait for each other: one may not come up before a second has begun.
+Law 3: the instances of one unit do not wait for each other: one of a quorum is not ready without a second.
 """
 
 from collections.abc import Mapping
