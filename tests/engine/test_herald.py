@@ -77,3 +77,15 @@ def test_of_many_gates_in_one_transaction_one_is_planned() -> None:
             assert world.wait(call).status == 0
     counts = {getattr(one.code, "co_name", ""): one.callcount for one in profile.getstats()}
     assert counts["start_with_grants"] <= 2
+
+
+def test_the_fuse_of_a_first_start_is_no_reason_to_look_at_all_units() -> None:
+    def looks(others: int) -> int:
+        world = cluster(on("web", "b"), *(spec(f"unit{number}") for number in range(others)))
+        world.run(3 * SEC)
+        with cProfile.Profile() as profile:
+            assert systemctl(world, "b", "start", "web").status == 0
+        counts = {getattr(one.code, "co_name", ""): one.callcount for one in profile.getstats()}
+        return counts["_look_exclusive"]
+
+    assert looks(50) < looks(0) + 50

@@ -13,6 +13,7 @@ needs no agent to fire; an agent that is dead, hung or cut off is enough. A fuse
 for its whole length, whatever the age of the lease: so the lease is asked for once more before it counts.
 """
 
+from collections.abc import Iterator
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
@@ -32,9 +33,8 @@ BOUND: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
 class Holder(Protocol):
     """Whoever opens gates."""
 
-    @property
-    def has_grants(self) -> bool:
-        """Whether a gate may have to open at any moment: this asks for the fuse."""
+    def granted(self) -> Iterator[UnitName]:
+        """Name the units whose gates may have to open at any moment: they ask for the fuse."""
 
     @property
     def is_holding(self) -> bool:
@@ -112,19 +112,21 @@ class Guard:
         desk = self._desk
         row = desk.state.nodes.get(desk.me)
         is_bound = row is not None and row.state in BOUND
-        was = (desk.may_open, desk.must_yield)
+        could_open, had_to_yield = desk.may_open, desk.must_yield
         desk.may_open = is_bound and self._lease.is_fresh and (self._is_covered or not self._needs_fuse)
         desk.must_yield = is_bound and self._has_fuse and self._lease.is_running_out
         if desk.is_cut_off != (is_bound and self._lease.is_running_out):
             desk.is_cut_off = not desk.is_cut_off
             desk.touch([unit for unit, spec in desk.specs.items() if spec.stops_without_quorum])
-        if was != (desk.may_open, desk.must_yield):
+        if had_to_yield != desk.must_yield:
             desk.touch([*desk.specs, *desk.state.rows])
+        elif could_open != desk.may_open:  # a node's first start waits for this, and so may a failover
+            desk.touch(self._holder.granted())
 
     def _mind_the_fuse(self, *, is_holding: bool) -> None:
         desk = self._desk
         is_bound = desk.state.nodes[desk.me].state in BOUND
-        is_wanted = is_holding or desk.is_doomed or (self._lease.is_fresh and self._holder.has_grants)
+        is_wanted = is_holding or desk.is_doomed or (self._lease.is_fresh and any(self._holder.granted()))
         is_needed = is_bound and self._needs_fuse and is_wanted
         if is_needed and not self._is_burning and self._lease.is_fresh and not self._is_damp:
             self._run("start")
@@ -148,7 +150,6 @@ class Guard:
         if self._job is not None and job == self._job[0]:
             was_start, self._job = self._job[1] == "start", None
             self._is_damp = was_start and not self._is_burning
-            self._desk.touch(self._desk.specs)
 
     def _tell(self) -> None:
         if self._was_fresh and not self._lease.is_fresh:

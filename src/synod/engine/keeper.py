@@ -7,7 +7,7 @@ Law 3: what a unit did by itself, or an administrator by a job, is never fought:
        reason.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from typing import Final
 
 from synod.base.ids import Epoch, UnitName
@@ -367,10 +367,9 @@ class Keeper:
 
     # What others ask and tell
 
-    @property
-    def has_grants(self) -> bool:
-        """Whether a gate may have to open at any moment."""
-        return any(not course.is_released for course in self._courses.values())
+    def granted(self) -> Iterator[UnitName]:
+        """Name the units whose gates may have to open at any moment."""
+        return (unit for unit, course in self._courses.items() if not course.is_released)
 
     @property
     def is_holding(self) -> bool:
