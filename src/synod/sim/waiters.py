@@ -24,12 +24,15 @@ class Host(Protocol):
     """The machine on which they run."""
 
     agent: Agent | None
-    clock: Timekeeper
     services: ServiceManager
     run: dict[str, int]
     journal: list[tuple[int, str, UnitName | None, MessageId | None]]
     is_on: bool
     is_member: bool
+
+    @property
+    def clock(self) -> Timekeeper:
+        """Its own, which may begin to drift."""
 
 
 class Waiters:
