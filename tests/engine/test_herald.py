@@ -71,7 +71,6 @@ def test_two_nodes_that_plan_at_once_do_not_both_get_their_way(seed: int) -> Non
 def test_of_many_gates_in_one_transaction_one_is_planned() -> None:
     names = [f"unit{number}" for number in range(20)]
     world = cluster(*map(spec, names))
-    world["b"].waiters.spawns_usec = (0,)  # a gate that asks after the others' commits has a plan of its own
     world.run(3 * SEC)
     with cProfile.Profile() as profile:
         for call in [world.systemctl("b", "start", u(name)) for name in names]:

@@ -287,20 +287,3 @@ def test_deadlines_are_below_those_of_the_units(wait):
             line for line in (units / unit).read_text().splitlines() if line.startswith("TimeoutStopSec=")
         )
         assert wait.DEADLINES_SEC[verb] < int(line.partition("=")[2])
-
-
-# synod-gate, which asks only while the gate is closed.
-
-
-@pytest.mark.parametrize("missing", [None, "lease", "grant/db\\x2d1@a.service"])
-def test_a_gate_asks_unless_it_has_grant_and_lease_by_now(tmp_path, missing):
-    agent = ScriptedAgent(tmp_path, *([b"exit 7\n"] if missing else []))
-    (tmp_path / "run/synod/grant").mkdir()
-    for name in ("booted", "lease", "grant/db\\x2d1@a.service", "grant/web.service"):
-        if name != missing:
-            (tmp_path / "run/synod" / name).touch()
-    command = [WAIT.with_name("synod-gate"), "db\\x2d1@a.service"]
-    done = subprocess.run(command, env={"SYNOD_ROOT": str(tmp_path)}, check=False, timeout=30)
-    agent.join()
-    expected = (7, [b"place db\\x2d1@a.service\n"]) if missing else (0, [])
-    assert (done.returncode, agent.questions) == expected

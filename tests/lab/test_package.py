@@ -13,7 +13,6 @@ pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="
 
 TOP = Path(__file__).parents[2]
 PLACES = ("/usr/bin/synodctl", "/usr/lib/synod/synodd", "/usr/lib/synod/synod-ask",
-          "/usr/lib/synod/synod-gate",
           "/usr/lib/synod/synod-wait", "/usr/lib/systemd/system-generators/synod-generator",
           "/usr/lib/systemd/system/synod.service", "/usr/lib/systemd/catalog/synod.catalog",
           "/usr/lib/tmpfiles.d/synod.conf", "/usr/share/dbus-1/system.d/org.synod1.conf",

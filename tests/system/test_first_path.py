@@ -5,8 +5,6 @@ import json
 
 import pytest
 
-from synod.agent.spawns import GATES
-
 from .conftest import NODES, STARTED, STOPPED, STOPPING, Cluster
 
 pytestmark = pytest.mark.system
@@ -26,13 +24,6 @@ def test_start_where_it_belongs(cluster: Cluster) -> None:
     cluster.ok("node2", "systemctl", "start", "web.service")
     assert (cluster.active("db.service"), cluster.active("web.service")) == (["node1"], ["node2"])
     assert "synod-mirror@" not in cluster.ok("node2", "systemctl", "list-dependencies", "web.service")
-
-
-def test_gates_are_spawned_where_the_agent_looks_out_for_them(cluster: Cluster) -> None:
-    """Anywhere else all would work, and only the benchmark would show it."""
-    cluster.ok("node2", "systemctl", "start", "web.service")
-    gates = cluster.property("node2", "synod-gate@web.service.service", "Slice")
-    assert cluster.property("node2", gates, "ControlGroup") == GATES
 
 
 def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:

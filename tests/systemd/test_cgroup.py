@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import IndefiniteError
-from synod.systemd.cgroup import CGROUP_ROOT, is_populated, is_vacant
+from synod.systemd.cgroup import CGROUP_ROOT, is_populated
 
 GROUP = "/system.slice/db.service"
 
@@ -39,14 +39,6 @@ def test_no_group_holds_no_process(unified, hybrid):
     assert not is_populated("", unified)
     assert not is_populated(GROUP, unified)
     assert not is_populated(GROUP, hybrid)
-
-
-def test_vacant_is_a_group_that_is_there_and_empty(hybrid):
-    assert not is_vacant(GROUP, hybrid)
-    write(hybrid / f"systemd{GROUP}/cgroup.procs", "")
-    assert is_vacant(GROUP, hybrid)
-    write(hybrid / f"systemd{GROUP}/cgroup.procs", "4711\n")
-    assert not is_vacant(GROUP, hybrid)
 
 
 def test_version_1_is_searched_to_the_bottom(hybrid):

@@ -232,40 +232,12 @@ async def test_the_outcome_of_a_start_outlives_what_the_manager_remembers(
 async def test_a_start_is_read_when_it_is_over_or_has_lasted(watches, host):
     watches.add("a.service")
     await host.answer("dead")
-    watches.job_new("a.service", 7)
+    watches.job_new("a.service")
     watches.changed(unit_path("a.service"), "activating", has_job=True)
     assert watches._queue.empty()
     await host.answer("start")
     watches.changed(unit_path("a.service"), "activating")
     assert not watches._queue.empty()
-
-
-HOLD = "synod-hold@a.service.service"
-
-
-@pytest.mark.parametrize(
-    ("news", "is_start"),
-    [
-        (lambda watches: None, True),
-        (lambda watches: watches.job_removed("a.service", "canceled"), False),
-        (lambda watches: watches.job_removed(HOLD, "done"), False),
-        (lambda watches: watches.changed(unit_path("a.service"), "activating", has_job=True), False),
-        (lambda watches: watches.remove(HOLD), False),
-        (lambda watches: watches.resync(), False),
-    ],
-    ids=["nothing", "cancelled", "no job of the hold", "begun", "hold unknown", "signals missed"],
-)
-async def test_a_start_is_inferred_only_of_a_unit_at_rest_with_nothing_but_a_new_job(
-    watches, host, news, is_start
-):
-    for number, unit in enumerate(("a.service", HOLD), start=7):
-        watches.add(unit)
-        await host.answer("dead")
-        watches.job_new(unit, number)
-    news(watches)
-    assert watches.infer_start("a.service") is is_start
-    state = watches.last("a.service")
-    assert (state.job_id, state.job_type, len(host.reports)) == ((7, "start", 3) if is_start else (0, "", 2))
 
 
 async def test_a_unit_that_is_found_stopping_was_neither_skipped_nor_has_it_worked(host, watches):

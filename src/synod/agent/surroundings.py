@@ -17,21 +17,12 @@ from synod.agent.doorman import Doorman
 from synod.agent.jobs import JobRunner
 from synod.agent.linter import lint
 from synod.agent.reloads import Reloads
-from synod.agent.spawns import Spawns
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.config.load import host_below, parse_unit
 from synod.config.specifiers import Host, split_name
-from synod.engine.events import (
-    BootOver,
-    Event,
-    GateBegun,
-    GateQueued,
-    JobDropped,
-    ShutdownBegun,
-    SpecsLoaded,
-)
+from synod.engine.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.engine.guard import FUSE
 from synod.log.clock import now
 from synod.model.spec import UnitSpec
@@ -74,7 +65,6 @@ class Surroundings:
         self.manager = Manager(bus, self)
         self.doorman = Doorman(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
-        self._spawns = Spawns(self._gate_begun)
         self._generated = generated
         self._gate_files = gate_files
         self._journal = journal
@@ -143,17 +133,9 @@ class Surroundings:
         """Tell of a gate that is likely to ask."""
         if unit.startswith("synod-gate@"):
             self._feed(GateQueued(unit=subject_of(unit)))
-            self._spawns.gate_queued(subject_of(unit))
-
-    def _gate_begun(self, unit: UnitName) -> bool:
-        is_start = self.manager.infer_start(unit)
-        if is_start:
-            self._feed(GateBegun(unit=unit))
-        return is_start
 
     def on_job_removed(self, job: JobResult) -> None:
         """Leave jobs to those who wait for them, but for those that came to nothing."""
-        self._spawns.job_removed(job.unit)
         if job.result in ("canceled", "timeout") and job.unit in self._watched:
             self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
 

@@ -32,7 +32,6 @@ class CallOffs:
     def passed(self, one: Waiting) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._desk.passed[one.unit] = one
-        one.has_passed = True
         self._settle(one.unit)
 
     def job_dropped(self, unit: UnitName) -> None:

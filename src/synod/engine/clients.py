@@ -10,10 +10,11 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.boot import BootWishes
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
+from synod.engine.effects import Extend
 from synod.engine.grace import Grace
 from synod.engine.halts import Halts
 from synod.engine.herald import Herald
@@ -25,7 +26,6 @@ from synod.engine.memos import Memos
 from synod.engine.mirrors import Mirrors
 from synod.engine.proposals import Proposals
 from synod.engine.prospect import Prospect, Verdict
-from synod.engine.proxies import Proxies
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
 from synod.engine.restarts import Restarts
@@ -39,6 +39,8 @@ from synod.model.command import Ending
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit import AUTO_RESTART, bound_of, mirror_of
 
+ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
+"""How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
 JUDGE_USEC: Final = Usec(50 * USEC_PER_MSEC)
 """Between two verdicts on a start that waits: to judge 50 at every event took longer than the starts."""
 VERDICT_USEC: Final = Usec(4 * USEC_PER_MSEC)
@@ -64,7 +66,6 @@ class Clients:
         self._judge = judge
         self._keeper = keeper
         self._mirrors = mirrors
-        self._herald = herald
         self.grace: Final = Grace(desk)
         self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
         self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
@@ -72,7 +73,6 @@ class Clients:
         self.restarts: Final = Restarts(desk, judge, keeper, self.call_offs, proposals)
         self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
         self.lobby: Final = Lobby(desk, mirrors, self._resumption)
-        self.proxies: Final = Proxies(desk, self.lobby)
         self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
         self._halts = Halts(desk, readiness, self.lobby)
         self._launches = Launches(desk, readiness, judge, self.lobby)
@@ -96,40 +96,24 @@ class Clients:
         marks += [spare] if spare is not None else []
         return min((*marks, *(one.deadline for one in waiting)))
 
-    def gate_queued(self, unit: UnitName) -> None:
-        """Note that PID 1 has a new job for the gate of a unit."""
-        self.proxies.outdate(unit)
-        self._herald.gate_queued(unit)
-
-    def gate_begun(self, unit: UnitName) -> None:
-        """Ask for a gate whose process is being spawned, if nothing else is going on with its unit."""
-        is_busy = self._desk.is_booting or self._desk.may_be_starting(unit) or self.lobby.has_gate(unit)
-        if not is_busy and self._herald.is_for_here(unit):
-            self.proxies.enter(self._enter(self.proxies.number(), Place(unit=unit, job="start")))
-
     def ask(self, client: int, request: Place | Want | StartUnits | StopUnits) -> None:
         """Take a request that may have to wait."""
-        if isinstance(request, Place) and self.proxies.relieve(client, request):
-            return
         is_claim = is_contested(self._desk, request.unit) and self._desk.is_being_started(request.unit)
         if self._desk.is_booting and isinstance(request, Place | Want) and not is_claim:
-            self._ask_at_boot(client, request)
-        elif isinstance(request, Place) and self._is_moot(request):
-            self._dismiss(client, request)
-        else:
-            self._enter(client, request)
-
-    def _enter(self, client: int, request: Place | Want | StartUnits | StopUnits) -> Waiting:
+            return self._ask_at_boot(client, request)
         spec = self._desk.spec(request.unit)
+        if isinstance(request, Place) and self._is_moot(request):
+            return self._dismiss(client, request)
         patience = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         one = Waiting(client, request, self._desk.now, Usec(self._desk.now + patience))
         is_stop = isinstance(request, StopUnits)
         one.news_until = (self._halts.news_until if is_stop else self.grace.until)(request.unit)
         self.lobby.enter(one)
+        if not isinstance(request, StartUnits | StopUnits):
+            self._desk.put(Extend(client=client, span=Usec(patience + ANSWER_USEC)))
         one.is_early = isinstance(request, Place | Want) and self._resumption.is_pending
         if not one.is_early:
             self._begin(one)
-        return one
 
     def gone(self, client: int) -> bool:
         """Forget a client that hung up; return whether it was waiting for a verdict."""
@@ -233,8 +217,7 @@ class Clients:
         if not self.lobby.has_lost_an_await(one):  # which is nobody's word
             self.call_offs.take_back(one)
         self.lobby.gone(one.client)
-        if not one.is_proxy:
-            self._spares.keep(one.client, one.unit, "its start was called off")
+        self._spares.keep(one.client, one.unit, "its start was called off")
 
     def _look_at(self, one: Waiting, *, is_due: bool) -> None:
         match one.request:

@@ -145,13 +145,6 @@ class GateQueued:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GateBegun:
-    """PID 1 is spawning the process of a unit's gate; that the unit has a start job was told before."""
-
-    unit: UnitName
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class JobDropped:
     """A unit's job was cancelled, or took longer than its JobTimeoutSec=, whoever had asked for it.
 
@@ -244,7 +237,6 @@ Event = (
     | Asked
     | ClientGone
     | GateQueued
-    | GateBegun
     | JobDropped
 )
 

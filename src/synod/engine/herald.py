@@ -31,13 +31,6 @@ class Herald:
                 if order.node in desk.connected:
                     desk.send(order.node, Expect(unit=order.unit))
 
-    def is_for_here(self, unit: UnitName) -> bool:
-        """Whether the start of a unit is a new decision, which was planned to place it on this node."""
-        desk, row, wish = self._desk, self._desk.row(unit), self._wish
-        if wish is None or wish.unit != unit or not desk.is_settled or row.is_wanted or row.grants:
-            return False
-        return any((order.unit, order.node) == (unit, desk.me) for order in wish.grants)
-
     def wish(self, unit: UnitName) -> Wish:
         """Return this node's wish that a unit starts, with the grants that follow from it now."""
         state = self._desk.state

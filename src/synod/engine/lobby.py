@@ -9,9 +9,9 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.desk import Desk
-from synod.engine.effects import Extend, Reply, ShowStatus, TurnAway
+from synod.engine.effects import Reply, ShowStatus, TurnAway
 from synod.engine.felling import NEWS_USEC
 from synod.engine.keeper import PRIORITY_WARNING
 from synod.engine.mirrors import Mirrors
@@ -20,8 +20,6 @@ from synod.engine.resumption import Resumption
 from synod.engine.waiting import Waiting
 
 PRIORITY_INFO: Final = 6
-ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
 STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """How long a start takes before anybody is told what it waits for, and how long one text stands at least:
 each costs PID 1 a message, and most starts are over sooner.
@@ -43,29 +41,13 @@ class Lobby:
     def enter(self, one: Waiting) -> None:
         """Let a client wait."""
         one.tell_at = Usec(self._desk.now + STATUS_USEC)
-        self._seat(one)
+        self.waiting[one.client] = one
         if isinstance(one.request, Want):
             self._refused.pop(one.unit, None)
             self._mirrors.awaited[one.unit] = self._mirrors.awaited.get(one.unit, 0) + 1
             self._desk.touch([one.unit])
         elif isinstance(one.request, Place):
             self._mirrors.gated[one.unit] = self._mirrors.gated.get(one.unit, 0) + 1
-
-    def pass_on(self, one: Waiting, client: int) -> None:
-        """Let another client wait in the place of one."""
-        del self.waiting[one.client]
-        one.client, one.told = client, ""
-        self._seat(one)
-
-    def _seat(self, one: Waiting) -> None:
-        self.waiting[one.client] = one
-        if isinstance(one.request, Place | Want):
-            span = max(one.deadline - self._desk.now, 0) + ANSWER_USEC
-            self._desk.put(Extend(client=one.client, span=Usec(span)))
-
-    def has_gate(self, unit: UnitName) -> bool:
-        """Whether the gate of a unit waits."""
-        return unit in self._mirrors.gated
 
     def show(self, one: Waiting, text: str) -> None:
         """Say what a client waits for, unless it was told something a moment ago."""
@@ -84,7 +66,6 @@ class Lobby:
     def end(self, one: Waiting, status: ExitStatus, text: str) -> None:
         """Give a client that waits its answer."""
         self._forget(one)
-        one.answer = (status, text)
         if status and isinstance(one.request, Place | Want):
             self._desk.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
         if status == ExitStatus.FAILURE and isinstance(one.request, Place):

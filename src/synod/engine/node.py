@@ -162,8 +162,13 @@ class Node:
                 self._digest_storage(event)
             case events.UnitSeen() | events.Looked() | events.JobDone() | events.SpecsLoaded():
                 self._digest_units(event)
-            case events.GateQueued() | events.GateBegun() | events.JobDropped():
-                self._parts.hear_of_job(event)
+            case events.GateQueued(unit=unit):
+                self._parts.herald.gate_queued(unit)
+            case events.JobDropped(unit=unit, is_late=is_late):
+                self._parts.clients.call_offs.job_dropped(unit)
+                self._parts.clients.restarts.job_dropped(unit, is_late=is_late)
+                self._parts.holds.job_dropped(unit, is_late=is_late)
+                self._parts.keeper.everywhere.job_dropped(unit)
             case (
                 events.PeerThought()
                 | events.PeerVouched()

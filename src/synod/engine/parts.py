@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The parts of a node, made once and introduced to each other: none knows one that is made after it."""
 
-from typing import Final, Protocol, assert_never
+from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
@@ -13,7 +13,6 @@ from synod.engine.drift import Drift
 from synod.engine.dues import Dues
 from synod.engine.duty import Duty
 from synod.engine.ends import Ends
-from synod.engine.events import GateBegun, GateQueued, JobDropped
 from synod.engine.exports import Exports
 from synod.engine.farewell import Farewell
 from synod.engine.fencing import Fencing
@@ -126,22 +125,6 @@ class Parts:
             self.fencing, self.tiebreak, lambda: ledger.quorate,
             lambda name: name in ledger.voters or name in ledger.learners,
         )  # fmt: skip
-
-    def hear_of_job(self, event: GateQueued | GateBegun | JobDropped) -> None:
-        """Pass news of a job, whoever has asked for it, to those who follow the jobs of its unit."""
-        match event:
-            case GateQueued(unit=unit):
-                self.clients.gate_queued(unit)
-            case GateBegun(unit=unit):
-                self.clients.gate_begun(unit)
-            case JobDropped(unit=unit, is_late=is_late):
-                self.clients.proxies.outdate(unit)
-                self.clients.call_offs.job_dropped(unit)
-                self.clients.restarts.job_dropped(unit, is_late=is_late)
-                self.holds.job_dropped(unit, is_late=is_late)
-                self.keeper.everywhere.job_dropped(unit)
-            case _:
-                assert_never(event)
 
     @property
     def deadline(self) -> Usec | None:

@@ -47,21 +47,21 @@ class Unsaid:
         self._proposals = proposals
         self._is_idle = is_idle
         self._decided = decided
-        self._starts: dict[Waiting, _Start] = {}
+        self._starts: dict[int, _Start] = {}
 
     def enter(self, one: Waiting, units: list[UnitName]) -> None:
         """Note that no wish was said for units."""
         if units:
-            self._starts[one] = _Start(one, units, self._desk.state.applied)
+            self._starts[one.client] = _Start(one, units, self._desk.state.applied)
 
     def is_too_early(self, one: Waiting, *, is_confirmed: bool) -> bool:
         """Whether it is old news, perhaps, that a unit runs; without a quorum its node's word will do."""
         is_heard = is_confirmed and one.asked_at + SILENCE_USEC <= self._desk.now
-        return one in self._starts and not is_heard
+        return one.client in self._starts and not is_heard
 
     def check(self, one: Waiting) -> None:
         """Look at a start before its verdict."""
-        start = self._starts.get(one)
+        start = self._starts.get(one.client)
         if start is None:
             return
         if self._is_stopped_here(start):
@@ -94,9 +94,9 @@ class Unsaid:
 
         def settled(change: object) -> None:
             start.proposal = 0
-            if change is not None and self._starts.get(one) is start:  # else it is sent anew
+            if change is not None and self._starts.get(one.client) is start:  # else it is sent anew
                 self.check(one)
-                if self._starts.get(one) is start:
+                if self._starts.get(one.client) is start:
                     self._decide(start, is_needed=False)
 
         start.proposal = self._proposals.put(NoOp(), settled)
@@ -106,6 +106,6 @@ class Unsaid:
         self._decided(start.one, is_needed)
 
     def _forget(self, start: _Start) -> None:
-        del self._starts[start.one]
+        del self._starts[start.one.client]
         if start.proposal:
             self._proposals.withdraw(start.proposal)

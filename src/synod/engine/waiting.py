@@ -4,17 +4,14 @@
 from dataclasses import dataclass, field
 from typing import Final
 
-from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.usec import Usec
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
 
 NEVER: Final = Usec(0)
-PROXIES_FROM: Final = 1 << 60
-"""Clients with higher numbers are the node's own (engine.proxies): what is said to them reaches nobody."""
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True)
 class Waiting:
     """A gate, an await, or synodctl with --wait."""
 
@@ -64,15 +61,6 @@ class Waiting:
     """Whether PID 1 has been asked if that start is really gone."""
     is_off: bool = False
     """Whether it is, and by somebody's word."""
-    has_passed: bool = False
-    """Whether it was answered because its gate is open."""
-    answer: tuple[ExitStatus, str] | None = None
-    """What it was told in the end, for a process that comes after its proxy."""
-
-    @property
-    def is_proxy(self) -> bool:
-        """Whether the node has asked for a gate, whose process has not taken over."""
-        return self.client > PROXIES_FROM
 
     @property
     def unit(self) -> UnitName:

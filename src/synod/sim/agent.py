@@ -13,7 +13,6 @@ from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine import effects, events
 from synod.engine.node import Node
 from synod.engine.requests import LeaveForShutdown, PassReload, Place, ReleaseHold, Request, Unmanage, Want
-from synod.engine.waiting import PROXIES_FROM
 from synod.gossip import events as gossip
 from synod.ledger.effects import Ask, Persist
 from synod.model.spec import UnitSpec
@@ -379,7 +378,7 @@ class Agent:
             case effects.Reply(client=client, status=status, text=text):
                 replied = self._clients.pop(client, None)
                 self._waiters.pop(client, None)
-                assert client <= self._client or client > PROXIES_FROM, f"reply to nobody: {effect}"
+                assert replied is not None or client <= self._client, f"reply to nobody: {effect}"
                 if replied is not None:  # what is in the socket is read, whatever becomes of the agent
                     self._clock.after(self._dice.below(USEC_PER_MSEC), lambda: replied(status, text))
             case effects.ShowStatus(client=client, text=text):

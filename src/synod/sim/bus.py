@@ -169,14 +169,6 @@ class Bus:
         if unit.startswith("synod-gate@") and not self._host.is_reexecuting:
             self.hear(events.GateQueued(unit=subject_of(unit)))
 
-    def gate_spawned(self, unit: UnitName) -> None:
-        """Tell that PID 1 spawns the gate of a unit that was at rest, as agent.spawns does."""
-        units = (unit, hold_of(unit))
-        known = map(self._host.services.show, units)
-        if unit in self._watched and all((one.active, one.job) == ("inactive", "start") for one in known):
-            self.read(unit)
-            self.hear(events.GateBegun(unit=unit))
-
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Tell of any job that was too slow, or cancelled: by systemctl, another job, or a shutdown."""
         if unit not in self._watched or self._host.is_reexecuting:

@@ -25,16 +25,17 @@ from synod.sim.fuse import Fuse
 from synod.sim.network import Network
 from synod.sim.services import ServiceManager
 from synod.sim.surroundings import Waiter
-from synod.sim.waiters import Waiters
 
-RESTART_USEC: Final = 100 * USEC_PER_MSEC
-"""RestartSec= of the agent."""
+RETRY_USEC: Final = 100 * USEC_PER_MSEC
+"""Between two attempts of a waiter to reach the agent, and RestartSec= of the agent."""
 AGENT_STOP_USEC: Final = 20 * USEC_PER_SEC
 """TimeoutStopSec= of the agent."""
 HANG_USEC: Final = 10 * USEC_PER_SEC
 """WatchdogSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """How long news of PID 1 are under way at most, on a machine that is not busy."""
+BOOT_PATIENCE_USEC: Final = 5 * USEC_PER_SEC
+"""How long a waiter tries to reach the agent while the machine boots (safety rule 4.3)."""
 
 MakeNode = Callable[..., Node]
 
@@ -69,7 +70,6 @@ class Machine:
         self._watch = watch
         self._make_node = make_node
         self.disk = Disk(clock, dice)
-        self.waiters = Waiters(self, dice)
         self.files = UnitFiles(name)
         self.behaviours: dict[UnitName, Behaviour] = {}
         self.enabled: list[UnitName] = []
@@ -238,7 +238,7 @@ class Machine:
         """Kill -9 the agent; PID 1 starts it again."""
         if self.agent is not None:
             self._end_agent(is_silent=False)
-            self.start_agent_later(RESTART_USEC + self.dice.between(50, 300) * USEC_PER_MSEC)
+            self.start_agent_later(RETRY_USEC + self.dice.between(50, 300) * USEC_PER_MSEC)
 
     def freeze_agent(self, span: int) -> None:
         """Stop the agent's process for a while; PID 1 kills and starts it when that takes too long."""
@@ -265,7 +265,7 @@ class Machine:
         def stopped() -> None:
             if self.agent is agent:
                 self._end_agent(is_silent=False)
-                self.start_agent_later(RESTART_USEC)  # somebody may have asked for it meanwhile
+                self.start_agent_later(RETRY_USEC)  # somebody may have asked for it meanwhile
             done()
 
         agent.stop(stopped)
@@ -274,7 +274,7 @@ class Machine:
         agent, self.agent = self.agent, None
         if agent is not None:
             for waiter in agent.end(is_silent=is_silent):
-                self.waiters.retry(waiter, self.clock.now)
+                self._ask_later(waiter)
 
     def left(self) -> None:
         """Forget the log and the keys; the agent ends when its last words are out."""
@@ -393,9 +393,31 @@ class Machine:
         if waiter.verb in ("place", "want") and self.is_member and not self.is_agent_wanted:
             self.is_agent_wanted = True
             self.start_agent_later(self.dice.between(50, 300) * USEC_PER_MSEC)
-        self.waiters.spawn(waiter)
+        self._ask_later(waiter, self.dice.between(1, 5) * USEC_PER_MSEC, self.clock.now)
 
     def hang_up(self, waiter: Waiter) -> None:
         """Note that PID 1 killed a waiter."""
         if self.agent is not None:
             self.agent.hang_up(waiter)
+
+    def _ask_later(self, waiter: Waiter, delay: int = RETRY_USEC, since: int | None = None) -> None:
+        begun = self.clock.now if since is None else since
+
+        def call() -> None:
+            if not waiter.is_alive or not self.is_on:
+                return
+            is_hopeless = "booted" not in self.run and self.clock.now - begun >= BOOT_PATIENCE_USEC
+            if self.agent is not None:
+                self.agent.serve(waiter, self._exited)
+            elif not self.is_member or (waiter.verb in ("place", "want") and is_hopeless):
+                self._exited(waiter, 0, "there is no agent")
+            else:
+                self._ask_later(waiter, RETRY_USEC, begun)
+
+        self.clock.after(delay, call)
+
+    def _exited(self, waiter: Waiter, status: int, text: str) -> None:
+        if waiter.is_alive and self.is_on:
+            if text:
+                self.journal.append((self.clock.now, text, waiter.unit, None))
+            self.services.exited(waiter, status)

@@ -40,15 +40,6 @@ def is_populated(control_group: str, root: Path = CGROUP_ROOT) -> bool:
     return any(_holds_process(hierarchy.joinpath(*parts)) for hierarchy in hierarchies)
 
 
-def is_vacant(control_group: str, root: Path = CGROUP_ROOT) -> bool:
-    """Return whether the group is there and holds no process; False also when that cannot be told."""
-    groups = [hierarchy / control_group.lstrip("/") for hierarchy in _hierarchies(root)]
-    try:
-        return any(map(Path.is_dir, groups)) and not any(map(_holds_process, groups))
-    except (IndefiniteError, OSError):
-        return False
-
-
 def _hierarchies(root: Path) -> tuple[Path, ...]:
     if (root / "cgroup.controllers").exists():
         return (root,)

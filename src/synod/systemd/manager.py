@@ -232,10 +232,6 @@ class Manager:
         """Return what was reported last of a watched unit, or None."""
         return self._watches.last(unit)
 
-    def infer_start(self, unit: UnitName) -> bool:
-        """Report the start job of a watched unit whose gate is being spawned; False if that is not sure."""
-        return self._watches.infer_start(unit)
-
     async def _watched_state(self, unit: UnitName) -> UnitState:
         """Read the state of a watched unit by the smallest questions that answer it, and load nothing.
 
@@ -391,7 +387,7 @@ class Manager:
         elif member == "StartupFinished" or (member == "JobNew" and body[2] == SHUTDOWN_TARGET):
             self._recheck.set()
         elif member == "JobNew":
-            self._watches.job_new(UnitName(body[2]), body[0])
+            self._watches.job_new(UnitName(body[2]))
             self._observer.on_job_new(UnitName(body[2]))
 
     async def _keep_checked(self) -> None:

@@ -17,7 +17,7 @@ from typing import Final
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.model.tally import Tally
-from synod.model.unit import DOWN_STATES, hold_of
+from synod.model.unit import DOWN_STATES
 from synod.systemd.bus import CallError, NotConnectedError
 from synod.systemd.unitstate import UnitState, unit_path
 
@@ -35,8 +35,6 @@ class _Watch:
     is_queued: bool = False
     was_up: bool = False
     has_job: bool = False
-    job_id: int = 0
-    """Of the last new job, until it is removed or signals are missed."""
     tally: Tally = field(default_factory=Tally)
     is_read: bool = False
     last: UnitState | None = None
@@ -51,12 +49,6 @@ class _Watch:
     def is_starting(self) -> bool:
         """Whether it has got a job since it was seen to be inactive."""
         return self.has_job and self.last is not None and self.last.active_state == "inactive"
-
-    @property
-    def is_roused(self) -> bool:
-        """Whether that job is all the news that there is of it."""
-        is_unread = self.was_up or self.is_queued or self.is_read or not self.is_told
-        return self.is_starting and self.job_id != 0 and not is_unread
 
 
 class Watches:
@@ -123,31 +115,17 @@ class Watches:
         watch = self._watches.get(unit)
         return watch is not None and (watch.was_up or watch.is_starting)
 
-    def job_new(self, unit: UnitName, job_id: int) -> None:
+    def job_new(self, unit: UnitName) -> None:
         """Note a job: of a unit that PID 1 has loaded for it no other signal tells before it runs."""
         for name in self._units_by_path.get(unit_path(unit), ()):
-            self._watches[name].has_job, self._watches[name].job_id = True, job_id
+            self._watches[name].has_job = True
             self._stir(self._watches[name])
 
     def job_removed(self, unit: UnitName, result: str) -> None:
         """Note how a start ended: PID 1 forgets a unit that has done its work, and that it has."""
         for name in self._units_by_path.get(unit_path(unit), ()):
-            self._watches[name].has_job, self._watches[name].job_id = False, 0
+            self._watches[name].has_job = False
             self._watches[name].tally.job_removed(result)
-
-    def infer_start(self, unit: UnitName) -> bool:
-        """Report a start job, unread, of a unit whose gate is being spawned; return whether it has one.
-
-        It has if it was at rest, and has got a job together with its hold: a stop would have come before the
-        gate's start, and reaches no hold that is down.
-        """
-        watch, hold = self._watches.get(unit), self._watches.get(hold_of(unit))
-        if watch is None or hold is None or watch.last is None or not (watch.is_roused and hold.is_roused):
-            return False
-        watch.tally.waits()
-        watch.last = replace(watch.last, job_id=watch.job_id, job_type="start")
-        self._report(unit, watch.last)
-        return True
 
     def was_skipped(self, unit: UnitName) -> None:
         """Note that a condition has skipped the last start before the unit was watched."""
@@ -158,7 +136,7 @@ class Watches:
     def resync(self) -> None:
         """Read and report everything again: signals were missed."""
         for watch in self._watches.values():
-            watch.is_told, watch.has_job, watch.job_id = False, False, 0
+            watch.is_told = watch.has_job = False
             self._enqueue(watch)
 
     def _stir(self, watch: _Watch) -> None:
