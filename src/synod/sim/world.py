@@ -5,7 +5,6 @@ The same seed gives the same run, whatever the hash seed of the interpreter: ``t
 everything that happened, and tests compare it.
 """
 
-import hashlib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
@@ -27,6 +26,7 @@ from synod.sim.leases import LeaseChecker
 from synod.sim.machine import Machine, MakeNode
 from synod.sim.network import Network
 from synod.sim.sequence import SequenceChecker
+from synod.sim.trace import Trace
 from synod.sim.turns import TurnChecker
 from synod.sim.violation import StuckError
 
@@ -72,7 +72,7 @@ class World:
         """The annotations that all nodes have, unless a fault has changed them."""
         self.say: Callable[[str], None] | None = None
         """Told of every event, for people."""
-        self._trace = hashlib.sha256()
+        self._trace = Trace(events.Event, effects.Effect, Request)
         self.steps = 0
         self.log = LogChecker(self.machines)
         self.grants = GrantChecker(self.machines, self.log)
@@ -186,7 +186,7 @@ class World:
 
     def synodctl(self, node: str, request: Request) -> Call:
         """Ask a node's agent, as synodctl does."""
-        call = self._call(node, repr(request))
+        call = self._call(node, request)
         agent = self[node].agent
         if isinstance(request, StopUnits):
             self.grants.words.stopped[request.unit] = None
@@ -201,16 +201,17 @@ class World:
         self.run_until(lambda: call.is_done, f"{call.text} on {call.node} is answered", usec)
         return call
 
-    def _call(self, node: str, text: str) -> Call:
-        call = Call(NodeName(node), text, self.clock.now)
+    def _call(self, node: str, command: str | Request) -> Call:
+        call = Call(NodeName(node), str(command), self.clock.now)
         self.calls.append(call)
-        self._note(f"{node} $ {text}")
+        self._note("{} $ {}", node, command)
         return call
 
     def _answer(self, call: Call, status: int, text: str) -> None:
         if not call.is_done:
             call.status, call.answer, call.ended = status, text, self.clock.now
-            self._note(f"{call.node} $ {call.text}: {status} {text}")
+            self._trace.add(self.clock.now, call.node, call.begun, status, text)
+            self._say("{} $ {}: {} {}", call.node, call.text, status, text)
 
     # Questions
 
@@ -233,12 +234,15 @@ class World:
     @property
     def trace(self) -> str:
         """A digest of everything that happened so far."""
-        return self._trace.hexdigest()
+        return self._trace.digest
 
-    def _note(self, line: str) -> None:
-        self._trace.update(f"{self.clock.now} {line}\n".encode())
+    def _note(self, template: str, *values: object) -> None:
+        self._trace.add(self.clock.now, *values)
+        self._say(template, *values)
+
+    def _say(self, template: str, *values: object) -> None:
         if self.say is not None:
-            self.say(f"{self.clock.now / USEC_PER_SEC:12.6f} {line}")
+            self.say(f"{self.clock.now / USEC_PER_SEC:12.6f} {template.format(*values)}")
 
     def step(self, machine: Machine, event: events.Event) -> tuple[effects.Effect, ...]:
         """Let a node digest an event."""
@@ -246,20 +250,24 @@ class World:
         self.steps += 1
         # Most of all that happens is talk: the trace has it in short, without what is sent or written.
         if isinstance(event, events.Tick | events.Received | events.Persisted):
-            self._trace.update(f"{self.clock.now} {machine.name} {type(event).__name__}\n".encode())
+            self._trace.add(self.clock.now, machine.name, type(event))
         else:
-            self._note(f"{machine.name} <- {event}")
+            self._note("{} <- {}", machine.name, event)
         asked = machine.agent.node.step(event, machine.clock.now)
         for effect in asked:
-            if not isinstance(effect, effects.Send | Persist):
-                self._note(f"{machine.name} -> {effect}")
+            if isinstance(effect, effects.WriteMemo):
+                # The format of saved state is not behaviour; what a new agent does with it is.
+                self._trace.add(self.clock.now, machine.name, type(effect), effect.unit)
+                self._say("{} -> {}", machine.name, effect)
+            elif not isinstance(effect, effects.Send | Persist):
+                self._note("{} -> {}", machine.name, effect)
         for checker in self._checkers:
             checker.stepped(machine, asked)
         return asked
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Note a change of a unit's state."""
-        self._note(f"{machine.name} == {unit} {old} -> {new}")
+        self._note("{} == {} {} -> {}", machine.name, unit, old, new)
         for checker in self._checkers:
             checker.moved(machine, unit, old, new)
 

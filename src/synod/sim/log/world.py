@@ -5,7 +5,6 @@ World carries out effects; when messages arrive and writes complete is decided b
 draws it from a seed, the golden scripts of tests/ledger say it word by word.
 """
 
-import hashlib
 from collections.abc import Callable, Sequence
 
 from synod.base.ids import NodeName
@@ -17,6 +16,7 @@ from synod.ledger.timing import Timing
 from synod.sim.clock import Dice
 from synod.sim.log.host import Host
 from synod.sim.log.judge import Judge
+from synod.sim.trace import Trace
 
 
 class World:
@@ -34,12 +34,12 @@ class World:
         self.say: Callable[[str], None] | None = None
         """Told of every event and effect, for people."""
 
-        self._trace = hashlib.sha256()
+        self._trace = Trace(Event, Effect)
 
     @property
     def trace(self) -> str:
         """A digest of everything that happened so far."""
-        return self._trace.hexdigest()
+        return self._trace.digest
 
     def boot(self, host: Host) -> None:
         """Start a node that is down; raise StorageError if its disk does not let it."""
@@ -82,9 +82,8 @@ class World:
 
     def _note(self, host: Host, event: Event, effects: Sequence[Effect]) -> None:
         raft = host.raft
-        told = " ".join(type(item).__name__ for item in (event, *effects))
-        line = f"{self.now} {host.name} {raft.term} {raft.last_index} {raft.commit_index} {told}\n"
-        self._trace.update(line.encode())
+        kinds = [type(item) for item in (event, *effects)]
+        self._trace.add(self.now, host.name, raft.term, raft.last_index, raft.commit_index, kinds)
         if self.say is not None:
             self.remark(f"{host.name} <- {event}")
             for effect in effects:
