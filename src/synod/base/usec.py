@@ -7,6 +7,9 @@ from typing import Final, NewType
 Usec = NewType("Usec", int)
 """A point on CLOCK_BOOTTIME or a span, in microseconds."""
 
+NEVER: Final = Usec(0)
+"""In place of a point in time: the event has not happened, or is not scheduled."""
+
 USEC_PER_MSEC: Final = 1_000
 USEC_PER_SEC: Final = 1_000_000
 

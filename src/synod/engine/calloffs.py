@@ -4,14 +4,14 @@
 from collections.abc import Callable, Container
 
 from synod.base.ids import UnitName
-from synod.base.usec import Usec
+from synod.base.usec import NEVER, Usec
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
 from synod.engine.proposals import Proposals
 from synod.engine.requests import Place
 from synod.engine.rivals import is_contested
 from synod.engine.verdict import Judge
-from synod.engine.waiting import NEVER, Waiting
+from synod.engine.waiting import Waiting
 from synod.model.command import Desired, Wish
 
 
@@ -25,13 +25,16 @@ class CallOffs:
         self._proposals = proposals
         self._asking: dict[UnitName, Waiting] = {}
         """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
+        self._passed: dict[UnitName, Waiting] = {}
+        """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
         """Starts past their gates whose job was dropped, and whether the gate was open then."""
         keeper.undecided.extend((self._asking, self._dropped))
 
     def passed(self, one: Waiting) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
-        self._desk.passed[one.unit] = one
+        self._passed[one.unit] = one
+        self._desk.passed[one.unit] = None
         self._settle(one.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
@@ -49,10 +52,10 @@ class CallOffs:
         """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
         for unit in [unit for unit, one in self._asking.items() if one.client not in waiting]:
             self._let_go(unit)
-        for unit, one in list(self._desk.passed.items()):
+        for unit, one in list(self._passed.items()):
             is_off = unit in self._dropped and self._look_at_dropped(one)
             if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
-                del self._desk.passed[unit]
+                del self._passed[unit], self._desk.passed[unit]
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:

@@ -10,7 +10,7 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.boot import BootWishes
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
@@ -33,7 +33,7 @@ from synod.engine.resumption import Resumption
 from synod.engine.rivals import is_contested, is_tied
 from synod.engine.spares import NO_START, Spares
 from synod.engine.verdict import Judge
-from synod.engine.waiting import NEVER, Waiting
+from synod.engine.waiting import Waiting
 from synod.engine.wishing import Wishing
 from synod.model.command import Ending
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT

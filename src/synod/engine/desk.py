@@ -10,7 +10,6 @@ from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.effects import Effect, Look, MarkStop, RemoveGrant, Report, RunJob, Send, UnmarkStop
 from synod.engine.messages import Barrier, BarrierDone, Direct, Order, OrderDone, Passable, Relay
-from synod.engine.waiting import Waiting
 from synod.ledger.messages import AppendEntries
 from synod.model.command import NodeState, RoleWish
 from synod.model.falls import holder
@@ -91,8 +90,8 @@ class Desk:
         self.now, self.dirty = Usec(0), dict[UnitName, None]()
         self.gates: dict[UnitName, Epoch] = {}
         """Units whose gate is open, under which grant."""
-        self.passed: dict[UnitName, Waiting] = {}
-        """Starts that have waited at their gates and have yet to begin, with their questions."""
+        self.passed: dict[UnitName, None] = {}
+        """Units whose start has passed its gate and has yet to begin."""
         self._doubts: dict[UnitName, int] = {}
         """Units whose gate was closed, or that were in doubt, with the look that is awaited."""
         self._tray: list[Effect] = []

@@ -4,9 +4,8 @@
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.desk import Desk
-from synod.engine.waiting import NEVER
 
 NEWS_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long a unit that is new to the log is not given up: the first instance of a template is reported by

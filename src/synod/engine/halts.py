@@ -9,11 +9,11 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
 from synod.engine.desk import Desk
 from synod.engine.lobby import Lobby
 from synod.engine.readiness import Readiness
-from synod.engine.waiting import NEVER, Waiting
+from synod.engine.waiting import Waiting
 from synod.model.adoption import UNHEARD
 from synod.model.command import Desired, NodeState
 from synod.model.rows import Row, barred

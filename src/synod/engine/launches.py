@@ -7,13 +7,14 @@ while no agent looked: the outcome is unknown, not a failure. The start of what 
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
+from synod.base.usec import NEVER
 from synod.engine.desk import Desk
 from synod.engine.lobby import Lobby
 from synod.engine.prospect import Prospect, Verdict
 from synod.engine.readiness import Readiness
 from synod.engine.requests import Want
 from synod.engine.verdict import FAILURE_USEC, Judge
-from synod.engine.waiting import NEVER, Waiting
+from synod.engine.waiting import Waiting
 from synod.model.rows import Row, barred
 
 

@@ -10,14 +10,14 @@ keep the unit from being taken over; so PID 1 is asked first, for the drain gets
 """
 
 from synod.base.ids import UnitName
-from synod.base.usec import Usec
+from synod.base.usec import NEVER, Usec
 from synod.engine.calloffs import CallOffs
 from synod.engine.desk import Desk
 from synod.engine.keeper import Keeper
 from synod.engine.proposals import Proposals
 from synod.engine.requests import Place
 from synod.engine.verdict import Judge
-from synod.engine.waiting import NEVER, Waiting
+from synod.engine.waiting import Waiting
 from synod.model.command import Desired
 from synod.model.unit import DRAIN, RESTART_JOBS, LocalUnit, hold_of
 from synod.model.wishes import is_stopped_since

@@ -7,7 +7,7 @@ The same words answer a waiting gate, ``synodctl why`` and the status line of a 
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
-from synod.base.usec import USEC_PER_SEC, Usec
+from synod.base.usec import NEVER, USEC_PER_SEC, Usec
 from synod.engine.barriers import Barriers
 from synod.engine.delays import delay_on
 from synod.engine.desk import NO_UNIT, Desk
@@ -17,7 +17,6 @@ from synod.engine.places import Places
 from synod.engine.prospect import Prospect, Verdict
 from synod.engine.readiness import Readiness
 from synod.engine.rivals import left_of, rival_of
-from synod.engine.waiting import NEVER
 from synod.model.command import Desired
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec

@@ -2,13 +2,10 @@
 """One local client that waits for a start or a stop: what it asked, and what it was told so far."""
 
 from dataclasses import dataclass, field
-from typing import Final
 
 from synod.base.ids import UnitName
-from synod.base.usec import Usec
+from synod.base.usec import NEVER, Usec
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
-
-NEVER: Final = Usec(0)
 
 
 @dataclass(slots=True)

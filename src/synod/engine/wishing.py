@@ -6,7 +6,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.base.usec import Usec
+from synod.base.usec import NEVER, Usec
 from synod.engine.desk import Desk
 from synod.engine.grace import NEWS_USEC
 from synod.engine.herald import Herald
@@ -17,7 +17,7 @@ from synod.engine.readiness import Readiness
 from synod.engine.requests import Place, StartUnits, StopUnits, Want
 from synod.engine.unsaid import Unsaid
 from synod.engine.verdict import Judge
-from synod.engine.waiting import NEVER, Waiting
+from synod.engine.waiting import Waiting
 from synod.model.command import Desired, Wish
 from synod.model.falls import holder
 from synod.model.recovery import is_held_up

@@ -15,6 +15,7 @@ from typing import Final
 
 from synod.base.codec import MalformedError
 from synod.base.ids import Index, NodeName
+from synod.ledger.codec import decode_message, encode_message
 from synod.ledger.effects import Effect, Persist, Send
 from synod.ledger.events import (
     Event,
@@ -36,7 +37,6 @@ from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.streams import PeerAddress, StreamPool
 from synod.store.frames import Identity
-from synod.wire.messages import decode_message, encode_message
 
 MESSAGE_KIND: Final = 1
 """Frame kind of the log's messages, as between agents."""
@@ -152,7 +152,7 @@ class RaftPerformer:
         except MalformedError as error:
             _logger.warning("Message of '%s' not understood, ignoring: %s", peer, error)
             return
-        if kind == MESSAGE_KIND and isinstance(message, Message):
+        if kind == MESSAGE_KIND:
             self._feed(Receive(peer=peer, message=message))
 
     def on_doubted(self, peer: NodeName) -> None:

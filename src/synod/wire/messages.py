@@ -24,45 +24,12 @@ from synod.engine.messages import (
     Ready,
     Relay,
 )
-from synod.ledger.messages import (
-    AppendAccepted,
-    AppendEntries,
-    AppendRefused,
-    Forward,
-    ForwardRefused,
-    InstallSnapshot,
-    Message,
-    PreVoteReply,
-    PreVoteRequest,
-    ReadReply,
-    ReadRequest,
-    SnapshotReceived,
-    StaleTerm,
-    TimeoutNow,
-    VoteReply,
-    VoteRequest,
-)
-
-MESSAGE_BYTES_MAX: Final = 4 << 20
-"""Largest message: one full batch of entries with one oversized payload."""
+from synod.ledger.codec import MESSAGE_BYTES_MAX, TAGS
+from synod.ledger.messages import Message
 
 _CODEC: Final = Codec(
     {
-        1: PreVoteRequest,
-        2: PreVoteReply,
-        3: VoteRequest,
-        4: VoteReply,
-        5: AppendEntries,
-        6: AppendAccepted,
-        7: AppendRefused,
-        8: StaleTerm,
-        9: TimeoutNow,
-        10: Forward,
-        11: ForwardRefused,
-        12: ReadRequest,
-        13: ReadReply,
-        14: InstallSnapshot,
-        15: SnapshotReceived,
+        **TAGS,
         32: Announce,
         33: Ready,
         34: Barrier,
