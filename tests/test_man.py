@@ -16,12 +16,12 @@ from conformance.judge import read
 from conformance.table import table
 from synod import __version__
 from synod.base.exits import ExitStatus
+from synod.cli.common.output import JSON_MODES
 from synod.cli.main import INTERRUPTED, synodctl
-from synod.cli.output import JSON_MODES
 from synod.config.finding import CODES
 from synod.config.keys import KEYS, SYSTEMD_KEYS
 from synod.config.schema import SETTINGS
-from synod.config.verify import verify
+from synod.config.verify.linter import verify
 
 ROOT = Path(__file__).parent.parent
 PAGES = sorted((ROOT / "man").glob("*.rst"))

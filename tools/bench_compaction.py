@@ -26,21 +26,21 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from synod.base.ids import NodeName, UnitName
-from synod.engine.compaction import GROWTH_BYTES_MIN, Compaction
-from synod.ledger.effects import Committed, Effect, Install, Persist
-from synod.ledger.entries import ReqId
-from synod.ledger.events import Event, Persisted, Propose, SnapshotPersisted, Tick
-from synod.ledger.machine import Raft
-from synod.ledger.membership import Configuration
-from synod.log.clock import SystemEntropy, now
-from synod.model import command
-from synod.model.image import decode_state
-from synod.model.payload import decode_command, encode_command
+from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction
+from synod.log.protocol.effects import Committed, Effect, Install, Persist
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Event, Persisted, Propose, SnapshotPersisted, Tick
+from synod.log.protocol.membership import Configuration
+from synod.log.raft.machine import Raft
+from synod.log.runtime.clock import SystemEntropy, now
+from synod.log.wal import snapshots
+from synod.log.wal.frames import Identity
+from synod.log.wal.wal import FILE, Wal, create
+from synod.model import commands
+from synod.model.commands import decode_command, encode_command
+from synod.model.snapshot import decode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.store import snapshots
-from synod.store.frames import Identity
-from synod.store.wal import FILE, Wal, create
 
 POINTS = (10_000, 100_000, 1_000_000)
 GROUP = 256
@@ -120,32 +120,32 @@ class Member:
             self.saved = snapshot.index
 
 
-def founding() -> Iterator[command.Command]:
+def founding() -> Iterator[commands.Command]:
     """Yield what makes a cluster with its units."""
-    yield command.Found(cluster="bench", cluster_id="bench", node=NODES[0], address="192.0.2.1", port=8470,
+    yield commands.Found(cluster="bench", cluster_id="bench", node=NODES[0], address="192.0.2.1", port=8470,
                         fingerprint="f" * 64)
     for node in NODES[1:]:
-        yield command.AddToken(token=node, secret_hash=bytes(32))
-        yield command.Join(token=node, secret_hash=bytes(32), node=node, address="192.0.2.1", port=8470,
-                           fingerprint="f" * 64, role=command.RoleWish.AUTOMATIC)
+        yield commands.AddToken(token=node, secret_hash=bytes(32))
+        yield commands.Join(token=node, secret_hash=bytes(32), node=node, address="192.0.2.1", port=8470,
+                           fingerprint="f" * 64, role=commands.RoleWish.AUTOMATIC)
     for place, node in enumerate(NODES):
         specs = [UnitSpec(unit=unit, requires=(UNITS[number - 1],), after=(UNITS[number - 1],))
                  for number, unit in enumerate(UNITS) if (place - number) % len(NODES) < COPIES]
         for first in range(0, len(specs), PER_REPORT):
-            reports = [command.SpecReport(unit=spec.unit, spec=spec)
+            reports = [commands.SpecReport(unit=spec.unit, spec=spec)
                        for spec in specs[first:first + PER_REPORT]]
-            yield command.ReportSpecs(node=node, reports=tuple(reports))
+            yield commands.ReportSpecs(node=node, reports=tuple(reports))
 
 
 def reports() -> Iterator[bytes]:
     """Yield, without end, what nodes say of their units."""
     units, states, made = cycle(UNITS), cycle(STATES), []
     for node in NODES * 50:
-        seen: list[command.Observation] = []
+        seen: list[commands.Observation] = []
         payload = b""
         while len(payload) < PAYLOAD_BYTES:
-            seen.append(command.Observation(unit=next(units), active=next(states)))
-            payload = encode_command(command.Observe(node=node, observations=tuple(seen)))
+            seen.append(commands.Observation(unit=next(units), active=next(states)))
+            payload = encode_command(commands.Observe(node=node, observations=tuple(seen)))
         made.append(payload)
     return cycle(made)
 

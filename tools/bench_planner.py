@@ -27,17 +27,17 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.cib.document import parse
-from synod.cib.load import load
-from synod.model.command import Desired, NodeState
+from synod.importers.cib.load import load
+from synod.importers.cib.parse.document import parse
+from synod.model.commands import Desired, NodeState
 from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Cluster
-from synod.planner.core.outcome import Plan
-from synod.planner.core.parts import Parts
-from synod.planner.core.schedule import plan
-from synod.planner.plan import plan as engine_plan
+from synod.planner.pacemaker.components import Parts
+from synod.planner.pacemaker.outcome import Plan
+from synod.planner.pacemaker.schedule import plan
+from synod.planner.units.plan import plan as engine_plan
 
 SIZES = ((16, 500), (32, 2000), (64, 5000))
 STATES = ("cold", "steady", "lost")

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 PACKAGE: Final = "synod"
-INTERPRETED: Final = ("synod.store", "synod.sim.violation")
+INTERPRETED: Final = ("synod.log.wal", "synod.sim.core.violation")
 """mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError."""
 
 _TICKING: Final = (

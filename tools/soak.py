@@ -26,12 +26,12 @@ from pathlib import Path
 from typing import Final, TextIO
 
 from compiled import compile_modules
-from synod.sim.commands import describe
-from synod.sim.linearizability import UndecidedError
-from synod.sim.log import storms as log
-from synod.sim.schedules import endure
-from synod.sim.shrinking import TRIES_MAX
-from synod.sim.storms import make_storm, play
+from synod.sim.core.cli import describe
+from synod.sim.core.linearizability import UndecidedError
+from synod.sim.core.schedules import endure
+from synod.sim.core.shrinking import TRIES_MAX
+from synod.sim.fuzz import make_storm, play
+from synod.sim.log import fuzz as log
 
 CHUNK: Final = 20
 """Seeds that a process plays before it says how far it is."""

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 
 from soak import collect_rarely
-from synod.sim import storms as cluster
-from synod.sim.log import storms as log
+from synod.sim import fuzz as cluster
+from synod.sim.log import fuzz as log
 
 DIFFERENCES_MAX = 5
 """The comparison stops after this many differences: more of them would tell nothing new."""

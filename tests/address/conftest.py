@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""generators/synod-address, as a module for what computes and as a program for what acts."""
+"""libexec/synod-address, as a module for what computes and as a program for what acts."""
 
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_loader
@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-PROGRAM = Path(__file__).resolve().parents[2] / "generators/synod-address"
+PROGRAM = Path(__file__).resolve().parents[2] / "libexec/synod-address"
 
 
 @pytest.fixture(scope="session")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Instance strings, frames and tables of generators/synod-address, byte by byte."""
+"""Instance strings, frames and tables of libexec/synod-address, byte by byte."""
 
 import ipaddress
 import struct

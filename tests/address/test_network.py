@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""generators/synod-address on two machines made of a network namespace each, with one cable between them."""
+"""libexec/synod-address on two machines made of a network namespace each, with one cable between them."""
 
 import contextlib
 import os

@@ -7,13 +7,13 @@ from itertools import pairwise
 
 import pytest
 
-from synod.agent.answers import Answers
-from synod.agent.control import Client
-from synod.agent.precedence import GATES_SEC, Precedence
+from synod.agent.api.gate_first import GATES_SEC, Precedence
+from synod.agent.api.handlers import Answers
+from synod.agent.local.control_socket import Client
 from synod.base.ids import UnitName
-from synod.engine.events import Asked
-from synod.model.unit import LocalUnit
-from synod.systemd.bus import NotConnectedError
+from synod.engine.protocol.events import Asked
+from synod.host.systemd.bus import NotConnectedError
+from synod.model.unit_state import LocalUnit
 
 WEB = UnitName("web.service")
 SOON_SEC = GATES_SEC / 2

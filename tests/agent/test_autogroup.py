@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent import autogroup
+from synod.agent import priority
 
 
 @pytest.mark.parametrize(("leader", "written"), [(os.getpid(), ["-15"]), (1 + os.getpid(), [])], ids=bool)
 def test_only_the_leader_of_a_session_ranks_it(
     leader: int, written: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(autogroup, "AUTOGROUP", tmp_path / "autogroup")
+    monkeypatch.setattr(priority, "AUTOGROUP", tmp_path / "autogroup")
     monkeypatch.setattr(os, "getsid", lambda _: leader)
     monkeypatch.setattr(os, "getpriority", lambda *_: -15)
-    autogroup.share_nice_value()
+    priority.share_nice_value()
     assert [path.read_text() for path in tmp_path.iterdir()] == written
 
 
@@ -34,7 +34,7 @@ __main__.start()
 
 
 def test_the_imports_are_ahead_of_services_but_less_than_the_agent() -> None:
-    source = {"PYTHONPATH": str(Path(autogroup.__file__).parents[2])}
+    source = {"PYTHONPATH": str(Path(priority.__file__).parents[2])}
     argv = (sys.executable, "-B", "-c", START)
     said = subprocess.check_output(argv, env=source, start_new_session=True, text=True, timeout=60)
     assert said.splitlines()[:2] == ["-8 False True", "-15 True True"]

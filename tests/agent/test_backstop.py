@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from synod.agent.backstop import Backstop
+from synod.agent.local.watchdog import Backstop
 
 SPAN_SEC = 0.2
 

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.bystander import Bystander
-from synod.agent.jobs import JobRunner
+from synod.agent.local.jobs import JobRunner
+from synod.agent.member.degraded import Bystander
 from synod.base.ids import Epoch, UnitName
-from synod.engine.events import SpecsLoaded
-from synod.engine.guard import FUSE
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import SpecsLoaded
+from synod.host.paths import Paths
+from synod.host.runtime_files import GateFiles, Grant
+from synod.host.systemd.manager import Manager
 from synod.model.spec import UnitSpec
-from synod.model.unit import LocalUnit
-from synod.systemd.gatefiles import GateFiles, Grant
-from synod.systemd.manager import Manager
-from synod.systemd.paths import Paths
+from synod.model.unit_state import LocalUnit
 
 DB, OLD, ALL = (UnitName(f"{name}.service") for name in ("db", "old", "all"))
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.control import LINE_BYTES_MAX, Client, ControlServer, Json
+from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServer, Json
 from synod.base.usec import Usec
 
 

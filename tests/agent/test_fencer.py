@@ -4,10 +4,10 @@
 import asyncio
 from pathlib import Path
 
-from synod.agent.fencer import Fencer
+from synod.agent.local.fencer import Fencer
 from synod.base.ids import NodeName
-from synod.engine.events import DevicesLoaded, Event
-from synod.systemd.journal import Journal
+from synod.engine.protocol.events import DevicesLoaded, Event
+from synod.host.journal import Journal
 
 A, B = NodeName("a"), NodeName("b")
 DEVICE = "[Device]\nAgent={}\nNodes=a b\nTimeoutSec=5s\n[Options]\n"

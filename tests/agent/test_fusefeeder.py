@@ -11,10 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.backstop import Backstop
-from synod.agent.fusefeeder import BARRIER_SEC, SILENT_FEEDS, FuseFeeder
+from synod.agent.local.watchdog import BARRIER_SEC, SILENT_FEEDS, Backstop, FuseFeeder
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.log.clock import now
+from synod.log.runtime.clock import now
 
 _CREDENTIALS = struct.Struct("iII")
 

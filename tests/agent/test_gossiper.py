@@ -11,22 +11,15 @@ from pathlib import Path
 import pytest
 
 from synod import __version__
-from synod.agent.gossiper import Gossiper
-from synod.agent.keybearer import KeyBearer
+from synod.agent.member.gossip import Gossiper, KeyBearer
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
-from synod.engine.events import (
-    Event,
-    OwnLinkChanged,
-    PeerFacts,
-    PeerThought,
-    PeerVouched,
-)
+from synod.engine.protocol.events import Event, OwnLinkChanged, PeerFacts, PeerThought, PeerVouched
 from synod.gossip.members import Status
+from synod.host.journal import Journal
 from synod.net.keychain import Keychain, found_keys
 from synod.net.sealed import PACKET_BYTES_MAX, Sealer, new_session
 from synod.net.streams import PeerAddress
-from synod.systemd.journal import Journal
 
 LOOPBACK = "127.0.0.1"
 WAIT_SEC = 20.0

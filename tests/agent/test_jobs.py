@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from synod.agent import jobs
-from synod.agent.jobs import JobRunner, local_unit
+from synod.agent.local import jobs
+from synod.agent.local.jobs import JobRunner, local_unit
 from synod.base.ids import UnitName
-from synod.engine.effects import RunJob
-from synod.engine.events import Event
-from synod.engine.guard import FUSE
-from synod.systemd.bus import NotConnectedError
-from synod.systemd.jobs import JobResult
-from synod.systemd.unitstate import UnitState, unit_state
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.effects import RunJob
+from synod.engine.protocol.events import Event
+from synod.host.systemd.bus import NotConnectedError
+from synod.host.systemd.jobs import JobResult
+from synod.host.systemd.unitstate import UnitState, unit_state
 
 STATE = unit_state(
     {

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.linter import VERIFY, lint
+from synod.agent.local.linter import VERIFY, lint
 from synod.config.finding import Severity
-from synod.config.verify import verify
+from synod.config.verify.linter import verify
 
 SOURCE = Path(__file__).resolve().parents[2] / "src"
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.membership import Member, Membership, MembershipFiles
+from synod.agent.member.membership import Member, Membership, MembershipFiles
 from synod.base.errors import StorageError
 from synod.base.ids import NodeName
-from synod.systemd.paths import Paths
+from synod.host.paths import Paths
 
 MEMBERSHIP = Membership(
     cluster="demo",

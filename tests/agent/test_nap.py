@@ -5,8 +5,8 @@ import asyncio
 
 import pytest
 
-from synod.agent import nap
-from synod.agent.nap import Nap
+from synod.agent.local import clock
+from synod.agent.local.clock import Nap
 
 
 async def test_a_nap_ends_by_itself_again_and_again() -> None:
@@ -21,7 +21,7 @@ async def test_a_stir_ends_only_a_nap_that_is_nearly_over(
     monkeypatch: pytest.MonkeyPatch, *, is_nearly_over: bool
 ) -> None:
     if is_nearly_over:
-        monkeypatch.setattr(nap, "EARLY", 0)
+        monkeypatch.setattr(clock, "EARLY", 0)
     one = Nap(3600)
     one.stir()  # before the nap
     taken = asyncio.ensure_future(one.take())

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from pyroute2 import IPRoute, netns
 
-from synod.agent.ownlink import OwnLink, is_running
+from synod.agent.member.link_monitor import OwnLink, is_running
 
 ADDRESS = "198.51.100.7"
 """For documentation (RFC 5737)."""

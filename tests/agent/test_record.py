@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.logs import Log, open_log
-from synod.agent.membership import Membership, MembershipFiles
+from synod.agent.member.log_backend import Log, open_log
+from synod.agent.member.membership import Membership, MembershipFiles
 from synod.base.ids import Index, NodeName, Term
 from synod.config.schema import ETCD
 from synod.config.settings import load_settings
-from synod.ledger.effects import Committed, Effect, Persist
-from synod.ledger.entries import Entry, ReqId
-from synod.ledger.events import Tick
-from synod.log.clock import now
-from synod.store.wal import FILE
-from synod.systemd.paths import Paths
+from synod.host.paths import Paths
+from synod.log.protocol.effects import Committed, Effect, Persist
+from synod.log.protocol.entries import Entry, ReqId
+from synod.log.protocol.events import Tick
+from synod.log.runtime.clock import now
+from synod.log.wal.wal import FILE
 
 ENTRY = Entry(
     index=Index(1), term=Term(3), payload=b"a decision", req=ReqId(client=NodeName("b"), boot="1", seq=1)

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from synod.agent.reloads import Reloads
+from synod.agent.local.unit_monitor import Reloads
 from synod.base.usec import USEC_PER_SEC, Usec
 
 

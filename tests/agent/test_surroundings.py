@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from synod.agent import surroundings
+from synod.agent.local import unit_monitor
 from synod.base.ids import UnitName
-from synod.engine.events import Event, GateQueued, SpecsLoaded
-from synod.model.unit import LocalUnit
+from synod.engine.protocol.events import Event, GateQueued, SpecsLoaded
+from synod.model.unit_state import LocalUnit
 
 DB = UnitName("db.service")
 
@@ -19,7 +19,7 @@ class Generated:
 
     def __init__(self) -> None:
         self.readings = 0
-        self.home: surroundings.Surroundings | None = None
+        self.home: unit_monitor.Surroundings | None = None
 
     def check(self) -> SimpleNamespace:
         self.readings += 1
@@ -53,7 +53,7 @@ async def read(unit: UnitName) -> LocalUnit:
 
 async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     generated, events = Generated(), list[Event]()
-    home = surroundings.Surroundings(
+    home = unit_monitor.Surroundings(
         Bus(), generated, None, None, events.append, {}, None  # type: ignore[arg-type]
     )
     generated.home = home
@@ -69,7 +69,7 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
 
 async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
     events = list[Event]()
-    home = surroundings.Surroundings(
+    home = unit_monitor.Surroundings(
         Bus(), Generated(), None, None, events.append, {}, None  # type: ignore[arg-type]
     )
     for unit in (DB, "synod-gate@db.service.service", "synod-hold@db.service.service"):

@@ -4,10 +4,10 @@
 import pytest
 
 from bench_planner import STATES, document, facts, starts
-from synod.cib.document import parse
-from synod.cib.load import load
-from synod.planner.core.parts import Parts
-from synod.planner.core.schedule import plan
+from synod.importers.cib.load import load
+from synod.importers.cib.parse.document import parse
+from synod.planner.pacemaker.components import Parts
+from synod.planner.pacemaker.schedule import plan
 
 SIZE = (4, 60)
 

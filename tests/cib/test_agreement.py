@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from synod.cib.annotate import translate
-from synod.cib.answer import Answer, answer
-from synod.cib.document import read
-from synod.cib.load import Loaded, load
-from synod.planner.core.schedule import plan
+from synod.importers.cib.answer import Answer, answer
+from synod.importers.cib.load import Loaded, load
+from synod.importers.cib.parse.document import read
+from synod.importers.cib.translate.annotate import translate
+from synod.planner.pacemaker.schedule import plan
 
 ROOT = Path(__file__).parents[2]
 SUITE = ROOT.parent / "shared" / "peers" / "pacemaker-scheduler"

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import ConfigError
-from synod.cib.document import DEPTH_MAX, read
-from synod.cib.load import load_file
+from synod.importers.cib.load import load_file
+from synod.importers.cib.parse.document import DEPTH_MAX, read
 
 BOMB = '<!DOCTYPE cib [<!ENTITY a "aaaa"><!ENTITY b "&a;&a;">]><cib>&b;</cib>'
 

@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from synod.cib.dates import read_moment, read_msec
-from synod.cib.document import parse
-from synod.cib.rules import Scope, holds, read_block
+from synod.importers.cib.parse.dates import read_moment, read_msec
+from synod.importers.cib.parse.document import parse
+from synod.importers.cib.parse.rules import Scope, holds, read_block
 
 NOW = datetime(2026, 12, 17, 20, 30, 0, tzinfo=UTC)
 """A Thursday, of week 51."""

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from synod.base.errors import IndefiniteError, NoAgentError, NotPermittedError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
-from synod.cli import client
-from synod.cli.client import AgentError, Answer, MisunderstoodError, Question, ask
+from synod.cli.common import client
+from synod.cli.common.client import AgentError, Answer, MisunderstoodError, Question, ask
 
 NOT_RUNNING = "the agent of this node is not running; start it with: systemctl start synod.service"
 PATIENT = Usec(10 * USEC_PER_SEC)

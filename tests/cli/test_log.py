@@ -12,8 +12,8 @@ import pytest
 from cli_agent import Synodctl
 
 from synod.base.ids import Index, Term
-from synod.store import snapshots
-from synod.store.files import put_in_place
+from synod.log.wal import snapshots
+from synod.log.wal.files import put_in_place
 
 NOBODY = 65534
 GOLDEN = Path(__file__).parent.parent / "golden/store/format-2.wal"

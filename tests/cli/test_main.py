@@ -18,7 +18,7 @@ from synod.base.exits import ExitStatus
 from synod.cli import main
 from synod.cli.main import GROUPS, LATER, run
 from synod.cli.main import synodctl as verbs
-from synod.model.image import encode_state
+from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 
 CHANGES = {

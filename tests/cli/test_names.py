@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.cli.names import Unit, parse_address
+from synod.cli.common.names import Unit, parse_address
 
 
 @pytest.mark.parametrize(("text", "host", "port"), [

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.cli.output import Output, cell, clean, wants_colours
+from synod.cli.common.output import Output, cell, clean, wants_colours
 
 
 class Terminal(io.StringIO):

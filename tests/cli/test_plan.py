@@ -9,9 +9,9 @@ import pytest
 from cli_agent import ScriptedAgent, Synodctl, final
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.model.command import Desired, DrainNode, Found, NodeState, ReportSpecs, SetNode, SpecReport, Wish
-from synod.model.image import encode_state
+from synod.model.commands import Desired, DrainNode, Found, NodeState, ReportSpecs, SetNode, SpecReport, Wish
 from synod.model.rows import Grant, NodeRow, Row
+from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 

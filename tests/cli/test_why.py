@@ -10,9 +10,12 @@ import pytest
 from cli_agent import ScriptedAgent, Synodctl, final
 
 from synod.base.ids import Index, NodeName, Term, UnitName
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Entry, HardState, ReqId
-from synod.model.command import (
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Entry, HardState, ReqId
+from synod.log.wal.frames import Identity
+from synod.log.wal.times import note
+from synod.log.wal.wal import Wal, create
+from synod.model.commands import (
     Desired,
     DrainNode,
     Found,
@@ -23,15 +26,12 @@ from synod.model.command import (
     SetNode,
     SpecReport,
     Wish,
+    encode_command,
 )
-from synod.model.image import encode_state
-from synod.model.payload import encode_command
+from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.planner import counterfactual
-from synod.store.frames import Identity
-from synod.store.times import note
-from synod.store.wal import Wal, create
+from synod.planner.whatif import counterfactual
 
 NODE, DB = NodeName("node1"), UnitName("db.service")
 ANSWER = {"unit": DB, "text": "no node may run db.service (node1: the node is drained)", "nodes": {"node1": {

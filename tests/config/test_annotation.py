@@ -12,8 +12,7 @@ from synod.config.keys import KEYS, LIST_KEYS
 from synod.config.specifiers import Host
 from synod.config.terms import parse_condition
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.company import Company
-from synod.model.room import Spread, Use
+from synod.model.placement import Company, Spread, Use
 from synod.model.spec import Reaction, UnitSpec
 
 HOST = Host(host_name="alpha", machine_id="0" * 32)

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from synod.config.finding import CODES, Finding
-from synod.config.verify import verify
+from synod.config.verify.linter import verify
 
 CASES = sorted((Path(__file__).parent / "corpus/bad").iterdir())
 UNITS = "etc/systemd/system"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from synod.config.load import load_units
-from synod.config.verify import verify
+from synod.config.verify.linter import verify
 
 PACKAGES = (
     "systemd", "systemd-container", "apt", "dbus", "dpkg", "e2fsprogs", "etcd-server", "man-db", "nftables",

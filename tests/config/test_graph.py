@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.graph: orderings and the circles in them."""
+"""synod.config.verify.graph: orderings and the circles in them."""
 
 from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.config.annotation import parse_annotation
-from synod.config.graph import Edge, cycles, order
 from synod.config.ini import parse
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import Host
+from synod.config.verify.graph import Edge, cycles, order
 
 HOST = Host()
 

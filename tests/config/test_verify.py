@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.verify: each code with a tree that has it, and one like it that has not."""
+"""synod.config.verify.linter: each code with a tree that has it, and one like it that has not."""
 
 from pathlib import Path
 
@@ -7,9 +7,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from synod.config.checks.files import is_section_typo
 from synod.config.finding import CODES
-from synod.config.verify import has_errors, verify
+from synod.config.verify.files import is_section_typo
+from synod.config.verify.linter import has_errors, verify
 
 ETC = "etc/systemd/system"
 RUN = "[Service]\nType=notify\nTimeoutStopSec=20\nExecStart=/bin/x\n"

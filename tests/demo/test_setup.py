@@ -5,7 +5,7 @@ from pathlib import Path
 from demo import setup
 from demo.stage import ADDRESS, DB, VIP, WEB
 from synod.config.finding import Severity
-from synod.config.verify import verify
+from synod.config.verify.linter import verify
 
 TREE = Path(setup.__file__).parent / "nodes"
 UNITS = Path(__file__).parents[2] / "units"

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from synod.base.ids import NodeName
-from synod.devices.command import REASON_LENGTH_MAX, Confirmed, Failed, FenceCommand, Unknown
+from synod.host.fence.agent import REASON_LENGTH_MAX, Confirmed, Failed, FenceCommand, Unknown
 
 NODE1, NODE2 = NodeName("node1"), NodeName("node2")
 HONEST = """[ $action = off ] && touch $0.off

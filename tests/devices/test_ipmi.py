@@ -11,7 +11,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.config.fence import FenceDevice
-from synod.devices.command import Confirmed, Failed, FenceCommand
+from synod.host.fence.agent import Confirmed, Failed, FenceCommand
 
 NODE1 = NodeName("node1")
 START_SEC = 10.0

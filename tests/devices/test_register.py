@@ -3,8 +3,8 @@ from pathlib import Path
 
 from synod.base.ids import NodeName
 from synod.config.fence import FenceConfig, parse_device
-from synod.devices.command import Confirmed, Failed
-from synod.devices.register import FenceRegister
+from synod.host.fence.agent import Confirmed, Failed
+from synod.host.fence.registry import FenceRegister
 
 NODE1, NODE2, NODE3 = NodeName("node1"), NodeName("node2"), NodeName("node3")
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from synod.sim import world
-from synod.sim.clock import Dice
+from synod.sim.core.clock import Dice
 
 sys.path.insert(0, str(Path(__file__).parent))
 

@@ -13,9 +13,9 @@ from typing import Final
 from scenario import SEC, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.ids import UnitName
-from synod.engine.requests import RestartUnits, StartUnits, StopUnits
-from synod.sim.clock import Dice
-from synod.sim.machine import Machine
+from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
+from synod.sim.core.clock import Dice
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 UNITS: Final = ("db", "web", "app")

@@ -11,11 +11,11 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.config.terms import parse_company, parse_condition, parse_preference, parse_use
 from synod.engine.node import Node
-from synod.engine.requests import Request
+from synod.engine.protocol.requests import Request
 from synod.model.rows import Row
 from synod.model.spec import UNIT_LISTS, UnitSpec
-from synod.sim.definitions import Behaviour
-from synod.sim.machine import Machine
+from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import Call, World
 
 MSEC = USEC_PER_MSEC

@@ -23,11 +23,11 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.events import DevicesLoaded, SpecsLoaded
-from synod.engine.requests import Adopt, Drain, StartUnits, StopUnits
-from synod.model.command import Desired, NodeState
+from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
+from synod.engine.protocol.requests import Adopt, Drain, StartUnits, StopUnits
+from synod.model.commands import Desired, NodeState
 from synod.model.spec import UnitSpec
-from synod.sim.definitions import GRANT, LEASE
+from synod.sim.machine.unit_files import GRANT, LEASE
 from synod.sim.world import World
 
 A, B, C = map(NodeName, "abc")

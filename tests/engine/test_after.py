@@ -4,8 +4,8 @@
 import pytest
 from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
-from synod.sim.bus import START_USEC
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.sim.machine.bus import START_USEC
 from synod.sim.world import World
 
 

@@ -4,8 +4,8 @@
 import pytest
 from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import RestartUnits, StartUnits, StopUnits
-from synod.model.command import Desired
+from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
+from synod.model.commands import Desired
 from synod.sim.world import World
 
 BOTH = pytest.mark.parametrize("instances", [1, None])

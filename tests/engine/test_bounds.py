@@ -6,13 +6,13 @@ from scenario import SEC, cluster, on, spec, systemctl, u
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.bounds import BRISK_HEARING_USEC, COMMIT_USEC, HEARING_USEC, Bound, bounds
-from synod.engine.events import DevicesLoaded
-from synod.engine.fencing import ANSWER_USEC
-from synod.engine.lease import LeaseTiming
-from synod.engine.vigil import MISSED_USEC
-from synod.ledger.timing import Timing
-from synod.model.command import Found, NodeState, ReportDevices, ReportSpecs, SetNode, SpecReport
+from synod.engine.fencing.failure_detector import MISSED_USEC
+from synod.engine.fencing.fence import ANSWER_USEC
+from synod.engine.fencing.lease import LeaseTiming
+from synod.engine.fencing.takeover_time import BRISK_HEARING_USEC, COMMIT_USEC, HEARING_USEC, Bound, bounds
+from synod.engine.protocol.events import DevicesLoaded
+from synod.log.protocol.timing import Timing
+from synod.model.commands import Found, NodeState, ReportDevices, ReportSpecs, SetNode, SpecReport
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings

@@ -24,11 +24,11 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.events import UnitSeen
-from synod.engine.requests import MoveTo, Place, RestartUnits, SayAttribute, StartUnits
-from synod.model.command import Desired
-from synod.model.unit import LocalUnit
-from synod.model.wishes import CIRCLES_MAX
+from synod.engine.protocol.events import UnitSeen
+from synod.engine.protocol.requests import MoveTo, Place, RestartUnits, SayAttribute, StartUnits
+from synod.model.commands import Desired
+from synod.model.transaction import CIRCLES_MAX
+from synod.model.unit_state import LocalUnit
 from synod.sim.world import World
 
 

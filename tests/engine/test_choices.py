@@ -4,7 +4,7 @@
 import pytest
 from scenario import SEC, Order, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.sim.world import World
 
 KINDS = pytest.mark.parametrize(("users", "providers"), [(1, 1), (1, None), (None, 1), (None, None)])

@@ -7,12 +7,12 @@ import pytest
 from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.effects import Effect
-from synod.engine.events import Event, Looked, UnitSeen
-from synod.engine.proposals import PATIENCE_USEC
-from synod.engine.requests import ConfirmOff, StartUnits, StopUnits
-from synod.model.unit import gate_of
-from synod.sim.machine import Machine
+from synod.engine.context.proposals import PATIENCE_USEC
+from synod.engine.protocol.effects import Effect
+from synod.engine.protocol.events import Event, Looked, UnitSeen
+from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
+from synod.model.unit_state import gate_of
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 RIVALS = pytest.mark.parametrize("instances", [1, None])

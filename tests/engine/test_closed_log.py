@@ -5,9 +5,9 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine.effects import LogClosed
-from synod.engine.requests import Drain, MoveLog
-from synod.model.image import decode_state
+from synod.engine.protocol.effects import LogClosed
+from synod.engine.protocol.requests import Drain, MoveLog
+from synod.model.snapshot import decode_state
 from synod.sim.world import World
 
 from .scenario import DB, SEC, cluster, synodctl, systemctl, u

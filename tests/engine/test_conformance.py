@@ -19,9 +19,9 @@ from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
 from synod.model.spec import UnitSpec
-from synod.model.unit import DOWN_JOBS
-from synod.sim.definitions import Behaviour
-from synod.sim.machine import Machine
+from synod.model.unit_state import DOWN_JOBS
+from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import Call, World
 
 RECORD = read(Path(__file__).parent.parent / "golden/conformance/trixie.jsonl")

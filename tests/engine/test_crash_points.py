@@ -13,14 +13,14 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import Epoch, NodeName
-from synod.engine.course import inherited
-from synod.engine.effects import Effect, FeedFuse, Send
-from synod.engine.events import Event
-from synod.engine.requests import Drain, MoveTo, StartUnits, StopUnits
-from synod.model.command import Desired, Ending, Release
-from synod.model.memo import Memo
+from synod.engine.protocol.effects import Effect, FeedFuse, Send
+from synod.engine.protocol.events import Event
+from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
+from synod.engine.units.exclusive_state import inherited
+from synod.model.commands import Desired, Ending, Release
+from synod.model.saved_state import Memo
 from synod.model.spec import UnitSpec
-from synod.sim.machine import Machine
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 

@@ -5,9 +5,9 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.desk import Desk
-from synod.engine.requests import Drain
-from synod.model.unit import bound_of
+from synod.engine.context.view import Desk
+from synod.engine.protocol.requests import Drain
+from synod.model.unit_state import bound_of
 from synod.sim.world import Call, World
 
 STEP = 100

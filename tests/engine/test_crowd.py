@@ -6,12 +6,12 @@ from collections import Counter
 
 from scenario import SEC, behave, cluster, node_of, on, spec, systemctl, u
 
-from synod.engine.barriers import Barriers
-from synod.engine.readiness import Readiness
-from synod.engine.reporter import Reporter
-from synod.model.pieces import PIECE_UNITS
-from synod.planner.board import Board
-from synod.planner.plan import decide
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.units.reporter import Reporter
+from synod.model.spec_index import PIECE_UNITS
+from synod.planner.units.placer import Board
+from synod.planner.units.plan import decide
 
 
 def questions_for_each(width: int) -> float:

@@ -23,9 +23,9 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share, split_share
-from synod.engine.requests import Drain, ReleaseHold, StartUnits, StopUnits
-from synod.model.command import Desired
-from synod.model.shares import Share
+from synod.engine.protocol.requests import Drain, ReleaseHold, StartUnits, StopUnits
+from synod.model.commands import Desired
+from synod.model.placement import Share
 from synod.sim.world import World
 
 

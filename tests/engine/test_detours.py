@@ -5,10 +5,10 @@ import pytest
 from scenario import SEC, Order, becomes, behave, cluster, node_of, on, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.effects import Effect
-from synod.engine.events import Event, Received
-from synod.engine.messages import Relay
-from synod.sim.machine import Machine
+from synod.engine.protocol.effects import Effect
+from synod.engine.protocol.events import Event, Received
+from synod.engine.protocol.messages import Relay
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 A, B, C = map(NodeName, "abc")

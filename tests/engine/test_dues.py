@@ -5,12 +5,12 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, node_of, on, row, said, synodctl, systemctl, u, where
 
 from synod.base.messages import MessageId
-from synod.engine.dues import WAIT_USEC
-from synod.engine.farewell import Farewell
-from synod.engine.guard import FUSE
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.cluster.departure import Farewell
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.jobs.stop_inactive import WAIT_USEC
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.model.unit import due_of
+from synod.model.unit_state import due_of
 from synod.sim.world import World
 
 BOTH = pytest.mark.parametrize("instances", [1, None])

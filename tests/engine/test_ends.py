@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
-from synod.engine import ends
-from synod.model.command import Interruption
+from synod.engine.units import on_exit
+from synod.model.commands import Interruption
 from synod.sim.world import World
 
 CAUSES = pytest.mark.parametrize(("node", "verb", "name"), [("a", "restart", "web"), ("b", "stop", "db")])
@@ -65,7 +65,7 @@ def test_the_log_gets_one_entry_for_one_end(monkeypatch: pytest.MonkeyPatch) -> 
         told.append(Interruption(**fields))
         return told[-1]
 
-    monkeypatch.setattr(ends, "Interruption", note)
+    monkeypatch.setattr(on_exit, "Interruption", note)
     behave(world, "web", start_usec=MSEC)
     systemctl(world, "a", "restart", "web")
     world.run(SEC)

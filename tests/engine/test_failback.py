@@ -5,7 +5,7 @@ import pytest
 from scenario import SEC, becomes, cluster, row, spec, synodctl, systemctl, where
 
 from synod.base.ids import NodeName
-from synod.engine.requests import Drain, SayAttribute
+from synod.engine.protocol.requests import Drain, SayAttribute
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

@@ -25,12 +25,11 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.events import DevicesLoaded, Tick
-from synod.engine.guard import FUSE
-from synod.engine.requests import ConfirmOff, SayAttribute, StartUnits, StopUnits
-from synod.ledger.entries import ReqId
-from synod.model.command import Desired, NodeState, Wish
-from synod.model.payload import encode_command
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import DevicesLoaded, Tick
+from synod.engine.protocol.requests import ConfirmOff, SayAttribute, StartUnits, StopUnits
+from synod.log.protocol.entries import ReqId
+from synod.model.commands import Desired, NodeState, Wish, encode_command
 from synod.model.state import ClusterState
 from synod.sim.world import World
 

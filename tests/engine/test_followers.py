@@ -9,9 +9,9 @@ import pytest
 from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.followers import hosts
-from synod.engine.requests import Drain
-from synod.model.command import NodeState
+from synod.engine.dependencies.graph import hosts
+from synod.engine.protocol.requests import Drain
+from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

@@ -18,9 +18,9 @@ from scenario import (
     where,
 )
 
-from synod.engine.events import DevicesLoaded
-from synod.engine.guard import FUSE
-from synod.sim.machine import Machine
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import DevicesLoaded
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 

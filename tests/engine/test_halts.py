@@ -6,7 +6,7 @@ from scenario import SEC, behave, cluster, on, spec, synodctl, systemctl, u, whe
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine.requests import ConfirmOff, StartUnits, StopUnits
+from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
 from synod.sim.world import Call, World
 
 

@@ -24,11 +24,11 @@ from scenario import (
 )
 
 from synod.base.messages import MessageId
-from synod.engine.clients import Clients
-from synod.engine.holds import COMMIT_USEC
-from synod.engine.spares import STAY_USEC
-from synod.model.command import Desired
-from synod.model.unit import gate_of
+from synod.engine.jobs.cancel import STAY_USEC
+from synod.engine.jobs.start import Clients
+from synod.engine.jobs.stop import COMMIT_USEC
+from synod.model.commands import Desired
+from synod.model.unit_state import gate_of
 from synod.sim.world import Call, World
 
 MOMENTS: Final = range(0, 16 * MSEC, MSEC // 2)

@@ -6,12 +6,13 @@ from scenario import MSEC, SEC, cluster, said, spec, systemctl, where
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import events, views
-from synod.engine.hearsay import BLIND_USEC
-from synod.engine.vigil import SILENT_USEC
+from synod.engine import status
+from synod.engine.cluster.suspicion import BLIND_USEC
+from synod.engine.fencing.failure_detector import SILENT_USEC
+from synod.engine.protocol import events
 from synod.gossip.members import Status
 from synod.model.rows import LEASE_USEC
-from synod.sim.agent import Agent
+from synod.sim.machine.agent import Agent
 from synod.sim.world import World
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
@@ -47,7 +48,7 @@ def fall_silent(world: World, *, datagrams: bool) -> None:
 
 def shown(world: World, by: str, of: str) -> tuple[str, list[str]]:
     """Return a node's state and accusers, as list-nodes says."""
-    (row,) = [row for row in views.list_nodes(agent(world, by).node) if row["name"] == of]  # type: ignore[index,call-overload]
+    (row,) = [row for row in status.list_nodes(agent(world, by).node) if row["name"] == of]  # type: ignore[index,call-overload]
     return row["state"], row["suspected_by"]  # type: ignore[index,call-overload,return-value]
 
 

@@ -5,8 +5,8 @@ import pytest
 from scenario import SEC, becomes, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.requests import MoveTo, Request, SayTicket, StartUnits, StopUnits
-from synod.model.command import TicketVerb
+from synod.engine.protocol.requests import MoveTo, Request, SayTicket, StartUnits, StopUnits
+from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

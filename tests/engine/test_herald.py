@@ -7,8 +7,8 @@ import pytest
 from scenario import SEC, becomes, cluster, node_of, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.events import GateQueued
-from synod.engine.requests import Drain, StartUnits
+from synod.engine.protocol.events import GateQueued
+from synod.engine.protocol.requests import Drain, StartUnits
 from synod.sim.world import World
 
 

@@ -5,7 +5,7 @@ import pytest
 from scenario import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.requests import Drain, SayAttribute
+from synod.engine.protocol.requests import Drain, SayAttribute
 from synod.sim.world import World
 
 

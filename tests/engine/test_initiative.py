@@ -9,13 +9,13 @@ from scenario import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.desk import Desk
-from synod.engine.events import JobDropped
-from synod.engine.felling import Felling
-from synod.engine.initiative import Initiative
-from synod.engine.requests import MoveTo, ReleaseHold, RestartUnits, StartUnits
-from synod.model.command import Desired
-from synod.model.unit import LocalUnit, bound_of, mirror_of
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.mirror_stops import Felling
+from synod.engine.jobs.stop import Initiative
+from synod.engine.protocol.events import JobDropped
+from synod.engine.protocol.requests import MoveTo, ReleaseHold, RestartUnits, StartUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import LocalUnit, bound_of, mirror_of
 from synod.sim.world import World
 
 KEYS = pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])

@@ -19,10 +19,10 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine.events import UnitSeen
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.protocol.events import UnitSeen
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import Reaction
-from synod.model.unit import LocalUnit
+from synod.model.unit_state import LocalUnit
 from synod.sim.world import World
 
 

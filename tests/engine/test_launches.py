@@ -5,7 +5,7 @@ import pytest
 from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
-from synod.engine.requests import StartUnits
+from synod.engine.protocol.requests import StartUnits
 from synod.sim.world import Call, World
 
 

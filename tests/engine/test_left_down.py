@@ -8,7 +8,7 @@ import pytest
 from scenario import MSEC, SEC, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

@@ -7,9 +7,9 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.views import list_bounds
-from synod.model.command import Fenced, NodeState, Proof, SetNode
-from synod.model.image import decode_state, encode_state
+from synod.engine.status import list_bounds
+from synod.model.commands import Fenced, NodeState, Proof, SetNode
+from synod.model.snapshot import decode_state, encode_state
 from synod.sim.world import World
 
 B = NodeName("b")

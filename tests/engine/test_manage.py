@@ -4,8 +4,8 @@
 from scenario import SEC, becomes, behave, cluster, node_of, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine import views
-from synod.engine.requests import Drain, MoveTo, StartUnits, StopUnits
+from synod.engine import status
+from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -24,7 +24,7 @@ def running(*specs: UnitSpec) -> tuple[World, str]:
 def reason(world: World) -> str:
     leader = world.leader()
     assert leader is not None
-    found = views.why(node_of(world, leader.name), u("db"))
+    found = status.why(node_of(world, leader.name), u("db"))
     assert found is not None
     return str(found["text"])
 

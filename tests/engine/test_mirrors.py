@@ -4,10 +4,10 @@
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
-from synod.engine.mirrors import LINGER_USEC
-from synod.model.unit import bound_of, mirror_of
-from synod.sim.definitions import UP
-from synod.sim.surroundings import Waiter
+from synod.engine.dependencies.mirrors import LINGER_USEC
+from synod.model.unit_state import bound_of, mirror_of
+from synod.sim.machine.pid1_state import Waiter
+from synod.sim.machine.unit_files import UP
 from synod.sim.world import World
 
 

@@ -11,7 +11,7 @@ from scenario import MSEC, SEC, synodctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine.requests import Drain, MoveTo
+from synod.engine.protocol.requests import Drain, MoveTo
 
 LAYOUTS: Final = ("abc", "abc", "abb", "aab", "aba", "aaa")
 CHANGES: Final = ("move", "move", "drain", "reboot", "power loss")

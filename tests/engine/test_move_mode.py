@@ -7,12 +7,12 @@ import pytest
 from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.effects import Effect, WriteGrant
-from synod.engine.events import Event
-from synod.engine.requests import Drain, MoveTo, SayTicket, StopUnits
-from synod.model.command import TicketVerb
-from synod.sim.agent import Agent
-from synod.sim.definitions import GRANT
+from synod.engine.protocol.effects import Effect, WriteGrant
+from synod.engine.protocol.events import Event
+from synod.engine.protocol.requests import Drain, MoveTo, SayTicket, StopUnits
+from synod.model.commands import TicketVerb
+from synod.sim.machine.agent import Agent
+from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
 
 

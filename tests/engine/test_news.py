@@ -27,14 +27,14 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.barriers import NOBODY
-from synod.engine.desk import Desk
-from synod.engine.leftovers import Leftovers
-from synod.engine.requests import Drain, Place, StopUnits
-from synod.engine.spares import STAY_USEC
-from synod.model.command import Desired
-from synod.model.unit import LocalUnit, mirror_of
-from synod.sim.definitions import GRANT
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.stop_barrier import NOBODY
+from synod.engine.jobs.cancel import STAY_USEC
+from synod.engine.jobs.stale_awaits import Leftovers
+from synod.engine.protocol.requests import Drain, Place, StopUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import LocalUnit, mirror_of
+from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
 
 

@@ -5,8 +5,8 @@ import pytest
 from scenario import SEC, Order, becomes, cluster, node_of, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine import views
-from synod.engine.requests import Drain, MoveTo, StopUnits
+from synod.engine import status
+from synod.engine.protocol.requests import Drain, MoveTo, StopUnits
 from synod.sim.world import World
 
 FOR_EVER, A_MINUTE = None, 60 * SEC
@@ -25,7 +25,7 @@ def down(*, wait: int | None, is_reboot: bool = False, **keys: str) -> World:
 
 
 def reason(world: World) -> str:
-    found = views.why(node_of(world, "a"), u("db"))
+    found = status.why(node_of(world, "a"), u("db"))
     assert found is not None
     return str(found["text"])
 

@@ -18,9 +18,9 @@ from scenario import (
     where,
 )
 
-from synod.engine import views
-from synod.engine.requests import PauseAll, StartUnits
-from synod.model.command import Desired
+from synod.engine import status
+from synod.engine.protocol.requests import PauseAll, StartUnits
+from synod.model.commands import Desired
 from synod.model.spec import Reaction, UnitSpec
 from synod.sim.world import World
 
@@ -47,7 +47,7 @@ def crash(world: World, name: str = "db") -> str:
 def reason(world: World, name: str = "db") -> str:
     leader = world.leader()
     assert leader is not None
-    found = views.why(node_of(world, leader.name), u(name))
+    found = status.why(node_of(world, leader.name), u(name))
     assert found is not None
     return str(found["text"])
 

@@ -5,7 +5,7 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 from synod.base.exits import ExitStatus
-from synod.engine.requests import RestartUnits, StartUnits
+from synod.engine.protocol.requests import RestartUnits, StartUnits
 from synod.sim.world import Call, World
 
 

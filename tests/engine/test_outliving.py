@@ -4,7 +4,7 @@
 import pytest
 from scenario import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.sim.world import World
 
 BOTH = pytest.mark.parametrize("instances", [1, None])

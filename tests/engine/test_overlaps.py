@@ -8,8 +8,8 @@ import pytest
 from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.requests import MoveTo, StartUnits, StopUnits
-from synod.model.command import Desired
+from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
+from synod.model.commands import Desired
 from synod.sim.world import Call, World
 
 HOMES: Final = {"db": "b", "web": "c"}

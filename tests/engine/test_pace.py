@@ -12,7 +12,7 @@ from typing import Final
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

@@ -16,9 +16,9 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine import views
-from synod.engine.requests import Drain, MoveTo, PauseAll, SayTicket, StartUnits, StopUnits
-from synod.model.command import TicketVerb
+from synod.engine import status
+from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, SayTicket, StartUnits, StopUnits
+from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -44,7 +44,7 @@ def resume(world: World) -> None:
 def reason(world: World) -> str:
     leader = world.leader()
     assert leader is not None
-    found = views.why(node_of(world, leader.name), u("db"))
+    found = status.why(node_of(world, leader.name), u("db"))
     assert found is not None
     return str(found["text"])
 
@@ -138,10 +138,10 @@ def test_what_has_manage_no_stays_down_afterwards() -> None:
 
 def test_status_says_so() -> None:
     world, _ = paused(spec("db"))
-    assert views.status(node_of(world, "a"))["paused"] is True
+    assert status.status(node_of(world, "a"))["paused"] is True
     resume(world)
     world.run(SEC)
-    assert views.status(node_of(world, "a"))["paused"] is False
+    assert status.status(node_of(world, "a"))["paused"] is False
 
 
 def test_what_conflicts_with_a_unit_that_comes_back_does_not_start_at_boot() -> None:

@@ -30,10 +30,10 @@ from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
-from synod.model.command import Desired
+from synod.model.commands import Desired
 from synod.model.spec import UnitSpec
-from synod.sim.definitions import Behaviour
-from synod.sim.machine import Machine
+from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import Call, World
 
 STATES = {

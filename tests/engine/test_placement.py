@@ -26,8 +26,8 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import views
-from synod.engine.requests import (
+from synod.engine import status
+from synod.engine.protocol.requests import (
     Adopt,
     ConfirmOff,
     Drain,
@@ -39,7 +39,7 @@ from synod.engine.requests import (
     StartUnits,
     StopUnits,
 )
-from synod.model.command import Desired, NodeState, RoleWish
+from synod.model.commands import Desired, NodeState, RoleWish
 from synod.sim.world import World
 
 
@@ -76,7 +76,7 @@ def test_large_nodes_are_preferred_and_why_says_so() -> None:
         synodctl(world, "a", SayAttribute(node=NodeName(node), name="ram", value=amount))
     assert systemctl(world, "a", "start", "db").status == 0
     assert where(world, "db") == "c"
-    scores = views.why(node_of(world, "a"), u("db"))
+    scores = status.why(node_of(world, "a"), u("db"))
     assert scores is not None
     assert "'Prefer=ram>=64:10'" in str(scores["nodes"])
     assert "'Prefer=ram<16:-5'" in str(scores["nodes"])

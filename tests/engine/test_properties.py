@@ -6,8 +6,8 @@ from scenario import Order, cluster, node_of, spec, synodctl, systemctl, where
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
-from synod.engine import views
-from synod.engine.requests import SayAttribute, SayProperty
+from synod.engine import status
+from synod.engine.protocol.requests import SayAttribute, SayProperty
 from synod.sim.world import World
 
 NAMES = ("one", "two", "three", "four")
@@ -72,4 +72,4 @@ def test_it_is_shown_and_outlives_the_leader() -> None:
     leader.power_cut()
     world.run(20 * USEC_PER_SEC)
     survivor = next(name for name in "abc" if name != leader.name)
-    assert views.status(node_of(world, survivor))["properties"] == {"Strategy": "minimal"}
+    assert status.status(node_of(world, survivor))["properties"] == {"Strategy": "minimal"}

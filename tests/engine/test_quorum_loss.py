@@ -8,9 +8,9 @@ from scenario import MSEC, SEC, cluster, node_of, row, said, spec, synodctl, sys
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.events import ClientGone
-from synod.engine.requests import ConfirmOff
-from synod.engine.vigil import MISSED_USEC, RESET_USEC, SILENT_USEC
+from synod.engine.fencing.failure_detector import MISSED_USEC, RESET_USEC, SILENT_USEC
+from synod.engine.protocol.events import ClientGone
+from synod.engine.protocol.requests import ConfirmOff
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

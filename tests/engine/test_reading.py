@@ -4,7 +4,7 @@
 import pytest
 from scenario import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
-from synod.engine.requests import RestartUnits, StartUnits
+from synod.engine.protocol.requests import RestartUnits, StartUnits
 from synod.sim.world import World
 
 READING_USEC = 30 * SEC

@@ -20,8 +20,8 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine import views
-from synod.engine.requests import MoveTo, SayAttribute, StartUnits
+from synod.engine import status
+from synod.engine.protocol.requests import MoveTo, SayAttribute, StartUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -226,7 +226,7 @@ def test_why() -> None:
     world = running(spec("db", nodes="a b", prefer="b:10"))
     agent = world["c"].agent
     assert agent is not None
-    assert views.why(agent.node, u("db")) == {
+    assert status.why(agent.node, u("db")) == {
         "unit": "db.service",
         "text": "db.service runs on b",
         "nodes": {
@@ -248,7 +248,7 @@ def test_why() -> None:
             },
         },
     }
-    assert views.why(agent.node, u("ghost")) is None
+    assert status.why(agent.node, u("ghost")) is None
 
 
 def test_show_tells_failures_and_terms_in_words() -> None:
@@ -257,7 +257,7 @@ def test_show_tells_failures_and_terms_in_words() -> None:
     becomes(world, lambda: where(world, "db") == "b", "db is back")
     agent = world["c"].agent
     assert agent is not None
-    shown = views.show(agent.node, u("db"))
+    shown = status.show(agent.node, u("db"))
     assert shown is not None
     assert shown["failures"] == {"b": 1}
     assert isinstance(shown["spec"], dict)

@@ -11,7 +11,7 @@ from scenario import SEC, behave, cluster, on, said, synodctl, systemctl, u, whe
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
-from synod.engine.requests import MoveTo, StopUnits
+from synod.engine.protocol.requests import MoveTo, StopUnits
 from synod.sim.world import World
 
 

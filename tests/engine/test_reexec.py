@@ -4,10 +4,10 @@
 import pytest
 from scenario import MSEC, SEC, becomes, cluster, on, row, spec, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
-from synod.model.command import Desired
-from synod.model.unit import hold_of
-from synod.sim.definitions import GRANT
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import hold_of
+from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
 
 

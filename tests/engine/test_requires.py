@@ -5,12 +5,12 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.events import Received
-from synod.engine.messages import Order
-from synod.engine.requests import RestartUnits, StopUnits
-from synod.model.command import Desired
-from synod.model.unit import mirror_of
-from synod.sim.definitions import UP
+from synod.engine.protocol.events import Received
+from synod.engine.protocol.messages import Order
+from synod.engine.protocol.requests import RestartUnits, StopUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import mirror_of
+from synod.sim.machine.unit_files import UP
 from synod.sim.world import World
 
 

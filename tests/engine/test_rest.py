@@ -9,19 +9,19 @@ from scenario import DB, MSEC, SEC, cluster, node_of, on, synodctl, systemctl
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
-from synod.engine import events
-from synod.engine.desk import Desk
-from synod.engine.effects import Effect, Send
-from synod.engine.lease import RENEW_USEC, Lease, LeaseTiming
-from synod.engine.messages import LeaseRequest
+from synod.engine.context.view import Desk
+from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.fencing.lease import RENEW_USEC, Lease, LeaseTiming
 from synod.engine.node import Node
-from synod.engine.requests import Drain
-from synod.engine.vigil import Vigil
-from synod.ledger.messages import AppendEntries
-from synod.model.command import NodeState
+from synod.engine.protocol import events
+from synod.engine.protocol.effects import Effect, Send
+from synod.engine.protocol.messages import LeaseRequest
+from synod.engine.protocol.requests import Drain
+from synod.log.protocol.messages import AppendEntries
+from synod.model.commands import NodeState
 from synod.model.rows import NodeRow
-from synod.sim.machine import Machine
-from synod.sim.storms import make_storm, play
+from synod.sim.fuzz import make_storm, play
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 SECONDS = 10

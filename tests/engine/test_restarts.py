@@ -22,10 +22,10 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.farewell import Farewell
-from synod.engine.requests import MoveTo, StartUnits
-from synod.model.command import Desired
-from synod.model.unit import DRAIN
+from synod.engine.cluster.departure import Farewell
+from synod.engine.protocol.requests import MoveTo, StartUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import DRAIN
 from synod.sim.world import World
 
 FIRST_HALF, SECOND_HALF = 100 * MSEC, 600 * MSEC

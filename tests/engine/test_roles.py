@@ -17,7 +17,7 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine.requests import Drain, MoveTo, SayAttribute, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

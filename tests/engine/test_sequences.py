@@ -12,9 +12,9 @@ from typing import Final
 import pytest
 from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
-from synod.engine.requests import StartUnits, StopUnits
-from synod.model.command import Desired
-from synod.sim.clock import Dice
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.commands import Desired
+from synod.sim.core.clock import Dice
 from synod.sim.world import World
 
 HOMES: Final = {"db": "b", "web": "c"}

@@ -5,7 +5,7 @@ import pytest
 from scenario import SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.config.terms import parse_share
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.protocol.requests import StartUnits, StopUnits
 
 MEANINGS = {
     "db+2": {"shares": (parse_share("", u("db"), "2"),)},

@@ -4,7 +4,7 @@
 from scenario import SEC, becomes, node_of, on, row, spec, synodctl, systemctl, u, voters, where
 
 from synod.base.exits import ExitStatus
-from synod.engine.requests import SayAttribute, StartUnits, StopUnits
+from synod.engine.protocol.requests import SayAttribute, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 

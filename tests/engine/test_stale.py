@@ -8,10 +8,9 @@ import pytest
 from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
-from synod.engine.events import DevicesLoaded
-from synod.engine.requests import StartUnits, StopUnits
-from synod.model.command import Desired, NoOp
-from synod.model.payload import encode_command
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.commands import Desired, NoOp, encode_command
 from synod.model.state import Change, ClusterState
 from synod.sim.world import Call, World
 

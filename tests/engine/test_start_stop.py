@@ -24,8 +24,8 @@ from scenario import (
 )
 
 from synod.base.messages import MessageId
-from synod.engine.requests import StartUnits
-from synod.model.command import Desired
+from synod.engine.protocol.requests import StartUnits
+from synod.model.commands import Desired
 from synod.sim.world import World
 
 

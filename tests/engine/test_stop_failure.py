@@ -22,17 +22,17 @@ from scenario import (
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import views
-from synod.engine.along import Along
-from synod.engine.barriers import Barriers
-from synod.engine.effects import RunJob
-from synod.engine.events import DevicesLoaded
-from synod.engine.exports import Exports
-from synod.engine.proposals import Proposals
-from synod.engine.requests import Drain, PauseAll, StartUnits, StopUnits
-from synod.model.shares import Share
+from synod.engine import status
+from synod.engine.context.proposals import Proposals
+from synod.engine.dependencies.publisher import Exports
+from synod.engine.dependencies.restart_deps import Along
+from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.protocol.effects import RunJob
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import Drain, PauseAll, StartUnits, StopUnits
+from synod.model.placement import Share
 from synod.model.spec import UnitSpec
-from synod.model.unit import LocalUnit, hold_of
+from synod.model.unit_state import LocalUnit, hold_of
 from synod.sim.world import World
 
 STUCK = [{"linger_usec": 3600 * SEC}, {"stuck": 1000}]
@@ -155,7 +155,7 @@ def test_who_is_asked_why_it_is_down_names_what_is_left() -> None:
     behave(world, "db", "b", linger_usec=3600 * SEC)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     world.run(10 * SEC)
-    found = views.why(node_of(world, "a"), u("db"))
+    found = status.why(node_of(world, "a"), u("db"))
     assert found is not None
     assert "cannot be stopped on b: processes are left of it" in str(found["text"])
 

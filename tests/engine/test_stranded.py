@@ -6,7 +6,7 @@ from scenario import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, wh
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine.requests import Drain, MoveTo, SayAttribute, StartUnits
+from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import Call, World
 

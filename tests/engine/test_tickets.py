@@ -20,9 +20,9 @@ from scenario import (
 )
 
 from synod.base.ids import NodeName
-from synod.engine import views
-from synod.engine.requests import Drain, MoveTo, SayTicket, StartUnits, StopUnits
-from synod.model.command import TicketVerb
+from synod.engine import status
+from synod.engine.protocol.requests import Drain, MoveTo, SayTicket, StartUnits, StopUnits
+from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 
@@ -51,7 +51,7 @@ def running(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
 def reason(world: World, name: str = "db") -> str:
     leader = world.leader()
     assert leader is not None
-    found = views.why(node_of(world, leader.name), u(name))
+    found = status.why(node_of(world, leader.name), u(name))
     assert found is not None
     return str(found["text"])
 
@@ -262,7 +262,7 @@ def test_list_tickets() -> None:
     synodctl(world, "a", SayTicket(ticket="east", verb=TicketVerb.GRANT, at_usec=5))
     synodctl(world, "a", SayTicket(ticket="east", verb=TicketVerb.GRANT, at_usec=6))
     synodctl(world, "a", SayTicket(ticket="east", verb=TicketVerb.STANDBY, at_usec=7))
-    assert views.list_tickets(node_of(world, leader.name)) == [
+    assert status.list_tickets(node_of(world, leader.name)) == [
         {"ticket": "east", "state": "standby", "since": 7, "units": []},
         {"ticket": "north", "state": "granted", "since": None, "units": ["db.service"]},
         {"ticket": "south", "state": "revoked", "since": None, "units": ["web.service"]},

@@ -9,11 +9,11 @@ from scenario import SEC, becomes, node_of, on, said, synodctl, systemctl, u, vo
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import views
-from synod.engine.events import DevicesLoaded
-from synod.engine.requests import ConfirmOff, PauseAll, StartUnits
-from synod.engine.tiebreak import HOLD_BACK_USEC
-from synod.model.command import NodeState
+from synod.engine import status
+from synod.engine.fencing.two_node import HOLD_BACK_USEC
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import ConfirmOff, PauseAll, StartUnits
+from synod.model.commands import NodeState
 from synod.sim.world import World
 
 A, B = NodeName("a"), NodeName("b")
@@ -51,8 +51,8 @@ def reunite(world: World) -> None:
 
 def test_two_nodes_with_devices_are_a_pair_and_say_so(world: World) -> None:
     for name in "ab":
-        assert views.status(node_of(world, name))["warnings"] == []
-    (bound,) = views.list_bounds(node_of(world, "b"))
+        assert status.status(node_of(world, name))["warnings"] == []
+    (bound,) = status.list_bounds(node_of(world, "b"))
     assert bound["lease_of_leader_usec"] > HOLD_BACK_USEC  # type: ignore[index, call-overload, operator]
 
 

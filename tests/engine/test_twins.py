@@ -11,10 +11,10 @@ from typing import Final
 import pytest
 from scenario import MSEC, SEC, cluster, on, u, where
 
-from synod.engine.guard import FUSE
-from synod.engine.requests import StartUnits, StopUnits
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.clock import Dice
+from synod.sim.core.clock import Dice
 from synod.sim.world import World
 
 NAMES: Final = ("disk", "db", "web")

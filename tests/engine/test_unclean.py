@@ -5,8 +5,8 @@ import pytest
 from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
-from synod.engine.requests import MoveTo, StopUnits
-from synod.model.command import Desired
+from synod.engine.protocol.requests import MoveTo, StopUnits
+from synod.model.commands import Desired
 from synod.sim.world import World
 
 ENDS = pytest.mark.parametrize("is_unclean", [False, True])

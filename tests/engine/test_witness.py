@@ -5,10 +5,10 @@ from scenario import SEC, becomes, node_of, on, said, synodctl, systemctl, u, vo
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine import views
-from synod.engine.events import DevicesLoaded
-from synod.engine.requests import ConfirmOff, Leave, Remove, StartUnits
-from synod.model.command import NodeState, RoleWish
+from synod.engine import status
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
+from synod.model.commands import NodeState, RoleWish
 from synod.sim.world import World
 
 B = NodeName("b")
@@ -34,17 +34,17 @@ def test_two_nodes_are_no_failover_pair_and_say_so() -> None:
     world.form()
     world.run(3 * SEC)
     assert voters(world) == ("a",)
-    (warning,) = views.status(node_of(world, "b"))["warnings"]  # type: ignore[misc, union-attr]
+    (warning,) = status.status(node_of(world, "b"))["warnings"]  # type: ignore[misc, union-attr]
     assert str(warning).startswith("a and b are no failover pair: without a no majority of voters is left")
     assert "--role witness" in str(warning)
-    (bound,) = views.list_bounds(node_of(world, "b"))
+    (bound,) = status.list_bounds(node_of(world, "b"))
     assert bound["lease_of_leader_usec"] is None  # type: ignore[index, call-overload]
 
 
 def test_a_witness_makes_either_of_two_nodes_expendable() -> None:
     for seed in range(6):
         world = pair_and_witness(seed)
-        assert views.status(node_of(world, "b"))["warnings"] == []
+        assert status.status(node_of(world, "b"))["warnings"] == []
         assert synodctl(world, "w", StartUnits(unit=u("db"), is_waiting=True)).status == 0
         home = where(world, "db")
         other = "b" if home == "a" else "a"
@@ -113,7 +113,7 @@ def test_an_operator_s_word_is_a_proof_where_there_is_no_other() -> None:
     world = without_any_proof()
     assert where(world, "db") == ""
     for name in "ac":
-        (row,) = views.list_units(node_of(world, name))
+        (row,) = status.list_units(node_of(world, name))
         reason = str(row["reason"])  # type: ignore[index, call-overload]
         assert reason.startswith("db.service is held by b, which is lost")
         assert "'b' cannot be fenced: " in reason

@@ -5,18 +5,18 @@ from itertools import count
 
 from etcd_model import Etcd, Json
 
-from synod.agent.logs import PATIENT
+from synod.agent.member.log_backend import PATIENT
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.node import Node
-from synod.etcd.machine import EtcdLog
-from synod.ledger.effects import Ask, Committed, Effect
-from synod.ledger.entries import Entry
-from synod.ledger.events import Answered, Event, Outcome
-from synod.sim.agent import Agent
-from synod.sim.clock import Dice
-from synod.sim.machine import Machine
-from synod.sim.storms import Storm, make_storm
+from synod.log.etcd.machine import EtcdLog
+from synod.log.protocol.effects import Ask, Committed, Effect
+from synod.log.protocol.entries import Entry
+from synod.log.protocol.events import Answered, Event, Outcome
+from synod.sim.core.clock import Dice
+from synod.sim.fuzz import Storm, make_storm
+from synod.sim.machine.agent import Agent
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 DELAY_USEC = 3 * USEC_PER_MSEC

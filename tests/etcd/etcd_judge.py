@@ -8,10 +8,18 @@ from collections.abc import Sequence
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
-from synod.ledger.core import LogCore
-from synod.ledger.effects import Committed, Effect, Install, ProposalRejected, ReadReady, Role, RoleChanged
-from synod.ledger.entries import ReqId
-from synod.ledger.events import Event, Propose, ReadIndexRequest
+from synod.log.protocol.effects import (
+    Committed,
+    Effect,
+    Install,
+    ProposalRejected,
+    ReadReady,
+    Role,
+    RoleChanged,
+)
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Event, Propose, ReadIndexRequest
+from synod.log.protocol.interface import LogCore
 
 
 class ViolationError(AssertionError):

@@ -13,11 +13,11 @@ from etcd_world import Dice, Host
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.etcd.machine import EtcdLog
-from synod.ledger.effects import Ask, Committed, Install, ProposalRejected
-from synod.ledger.entries import ReqId
-from synod.ledger.events import Compact, Event, Propose, Tick
-from synod.net.gateway import Gateway
+from synod.log.etcd.machine import EtcdLog
+from synod.log.protocol.effects import Ask, Committed, Install, ProposalRejected
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Compact, Event, Propose, Tick
+from synod.log.runtime.etcd_gateway import Gateway
 
 WAIT_SEC = 20.0
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from synod.ledger.events import Outcome
+from synod.log.protocol.events import Outcome
 
 Json = dict[str, Any]
 Said = tuple[Outcome, Json]

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from synod.base.ids import NodeName
+from synod.log.runtime.etcd_gateway import Endpoint
 from synod.net.authority import Authority, create_authority, create_key, create_request, issue
-from synod.net.gateway import Endpoint
 
 LOOPBACK = "127.0.0.1"
 START_SEC = 20.0

@@ -11,10 +11,10 @@ from etcd_model import Etcd, Json
 
 from synod.base.ids import Index, NodeName
 from synod.base.usec import Usec
-from synod.etcd.machine import EtcdLog
-from synod.ledger.effects import Ask, Committed, Effect, Install, Persist, ProposalRejected
-from synod.ledger.entries import ReqId
-from synod.ledger.events import (
+from synod.log.etcd.machine import EtcdLog
+from synod.log.protocol.effects import Ask, Committed, Effect, Install, Persist, ProposalRejected
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import (
     Answered,
     Compact,
     Event,
@@ -26,8 +26,8 @@ from synod.ledger.events import (
     Tick,
     TransferLeadership,
 )
-from synod.sim import clock
-from synod.sim.disk import Disk
+from synod.sim.core import clock
+from synod.sim.machine.disk import Disk
 
 MSEC = 1000
 

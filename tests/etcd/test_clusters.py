@@ -6,11 +6,11 @@ from etcd_cluster import Service, make_etcd_storm
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.bounds import COMMIT_USEC, HEARING_USEC
-from synod.engine.views import list_bounds
-from synod.etcd.timing import VACANCY_USEC
+from synod.engine.fencing.takeover_time import COMMIT_USEC, HEARING_USEC
+from synod.engine.status import list_bounds
+from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
-from synod.sim.storms import play
+from synod.sim.fuzz import play
 from synod.sim.world import World
 
 DB = UnitName("db.service")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.etcd.machine: what storms do not show, on one node whose etcd answers at once."""
+"""synod.log.etcd.machine: what storms do not show, on one node whose etcd answers at once."""
 
 from typing import Any
 
@@ -9,11 +9,11 @@ from etcd_world import Dice
 
 from synod.base.ids import Index, NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.etcd.keys import Keys
-from synod.etcd.machine import EtcdLog
-from synod.etcd.questions import COMPACTION, TXN, WATCH, delete, put, txn
-from synod.etcd.timing import HISTORY_USEC
-from synod.ledger.effects import (
+from synod.log.etcd.keys import Keys
+from synod.log.etcd.machine import EtcdLog
+from synod.log.etcd.requests import COMPACTION, TXN, WATCH, delete, put, txn
+from synod.log.etcd.timing import HISTORY_USEC
+from synod.log.protocol.effects import (
     Ask,
     ChangeRejected,
     Committed,
@@ -28,8 +28,8 @@ from synod.ledger.effects import (
     StorageFailed,
     TransferRejected,
 )
-from synod.ledger.entries import Durable, ReqId
-from synod.ledger.events import (
+from synod.log.protocol.entries import Durable, ReqId
+from synod.log.protocol.events import (
     Answered,
     ChangeMembership,
     Compact,
@@ -42,9 +42,9 @@ from synod.ledger.events import (
     Tick,
     TransferLeadership,
 )
-from synod.ledger.membership import Operation
-from synod.ledger.stored import Stored
-from synod.ledger.timing import PAYLOAD_BYTES_MAX
+from synod.log.protocol.membership import Operation
+from synod.log.protocol.stored import Stored
+from synod.log.protocol.timing import PAYLOAD_BYTES_MAX
 
 KEYS = Keys("/p")
 PEER = NodeName("b")

@@ -8,19 +8,19 @@ from pathlib import Path
 import pytest
 from etcd_servers import Servers
 
-from synod.agent.logs import Log, contradiction, open_log
-from synod.agent.membership import Membership, MembershipFiles
-from synod.agent.migration import Migration
+from synod.agent.member.log_backend import Log, contradiction, open_log
+from synod.agent.member.log_migration import Migration
+from synod.agent.member.membership import Membership, MembershipFiles
 from synod.base.errors import RefusedError
 from synod.base.ids import Index, NodeName, Term
 from synod.config.schema import EMBEDDED, ETCD, Settings
 from synod.config.settings import load_settings
-from synod.engine import events
-from synod.engine.effects import LogClosed
-from synod.ledger.effects import Ask, Effect, Install, Persist, Role
-from synod.ledger.events import Persisted, Tick
-from synod.log.clock import now
-from synod.systemd.paths import Paths
+from synod.engine.protocol import events
+from synod.engine.protocol.effects import LogClosed
+from synod.host.paths import Paths
+from synod.log.protocol.effects import Ask, Effect, Install, Persist, Role
+from synod.log.protocol.events import Persisted, Tick
+from synod.log.runtime.clock import now
 
 NAMES = tuple(map(NodeName, "abc"))
 CLOSED = LogClosed(

@@ -6,8 +6,8 @@ from typing import Any
 from etcd_model import Etcd
 from etcd_servers import Servers
 
-from synod.etcd import questions
-from synod.etcd.questions import (
+from synod.log.etcd import requests
+from synod.log.etcd.requests import (
     COMPACTION,
     GRANT,
     KEEP_ALIVE,
@@ -25,7 +25,7 @@ from synod.etcd.questions import (
     txn,
     watch,
 )
-from synod.ledger.events import Outcome
+from synod.log.protocol.events import Outcome
 
 LEASE = object()
 """Stands for the id of the last lease."""
@@ -96,5 +96,5 @@ def test_they_agree_word_by_word(etcd: Servers) -> None:
 
 
 def test_every_question_is_in_the_script() -> None:
-    used = {path for path, _ in SCRIPT} | {questions.WATCH}
-    assert used == {value for name, value in vars(questions).items() if name.isupper()}
+    used = {path for path, _ in SCRIPT} | {requests.WATCH}
+    assert used == {value for name, value in vars(requests).items() if name.isupper()}

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Whole clusters whose log moves into etcd while things go wrong: never two copies, nothing forgotten.
 
-The machines do here what synod.agent.migration has agents do; test_migration.py holds that to the real etcd.
+The machines do here what synod.agent.member.log_migration has agents do; test_migration.py holds that to the real etcd.
 """
 
 import pytest
@@ -9,19 +9,19 @@ from etcd_cluster import Service
 
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.effects import LogClosed
 from synod.engine.node import Node
-from synod.engine.requests import MoveLog, SayAttribute
-from synod.etcd.keys import Anchor, Keys, encode_value
-from synod.etcd.questions import TXN, is_created_at, put, read, txn
-from synod.ledger.entries import Entry
-from synod.ledger.membership import Configuration
-from synod.ledger.snapshot import Snapshot, encode_snapshot
+from synod.engine.protocol.effects import LogClosed
+from synod.engine.protocol.requests import MoveLog, SayAttribute
+from synod.log.etcd.keys import Anchor, Keys, encode_value
+from synod.log.etcd.requests import TXN, is_created_at, put, read, txn
+from synod.log.protocol.entries import Entry
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 from synod.model.spec import UnitSpec
-from synod.sim.aftermath import attend, calm
-from synod.sim.checkers import CopiesChecker
-from synod.sim.disk import Disk
-from synod.sim.machine import Machine
+from synod.sim.checks.base import CopiesChecker
+from synod.sim.convergence import attend, calm
+from synod.sim.machine.disk import Disk
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 KEYS = Keys("/synod/sim")

@@ -11,17 +11,17 @@ import pytest
 from etcd_judge import ViolationError
 
 from synod.base.ids import Index
-from synod.etcd import office, reader
-from synod.etcd.answers import Answer
-from synod.etcd.looks import Looks
-from synod.etcd.office import Office
-from synod.etcd.reader import Reader
-from synod.etcd.state import Refusal
-from synod.etcd.trail import Trail
-from synod.etcd.writer import Writer
-from synod.ledger.effects import Committed
-from synod.ledger.entries import ReqId
-from synod.ledger.requests import EffectiveRequests
+from synod.log.etcd import election, reader
+from synod.log.etcd.cache import Trail
+from synod.log.etcd.election import Office
+from synod.log.etcd.read_index import Looks
+from synod.log.etcd.reader import Reader
+from synod.log.etcd.responses import Answer
+from synod.log.etcd.state import Refusal
+from synod.log.etcd.writer import Writer
+from synod.log.protocol.dedup import EffectiveRequests
+from synod.log.protocol.effects import Committed
+from synod.log.protocol.entries import ReqId
 
 from .test_storms import weather
 
@@ -54,7 +54,7 @@ def leader_confirms_on_and_on_without_a_word(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("quiet")
 def successor_counts_from_the_last_word(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(office, "DRIFT_PERCENT", -100)
+    patch.setattr(election, "DRIFT_PERCENT", -100)
 
 
 @caught_by("quiet")

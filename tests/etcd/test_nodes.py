@@ -9,10 +9,10 @@ from etcd_judge import Judge
 from etcd_members import Member, until
 from etcd_servers import Servers, running
 
-from synod.etcd.keys import Keys
-from synod.etcd.questions import COMPACTION, TXN, compaction, read, txn
-from synod.ledger.entries import ReqId
-from synod.ledger.events import ReadIndexRequest, TransferLeadership
+from synod.log.etcd.keys import Keys
+from synod.log.etcd.requests import COMPACTION, TXN, compaction, read, txn
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import ReadIndexRequest, TransferLeadership
 
 KEYS = Keys("/synod/test")
 

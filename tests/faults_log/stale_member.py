@@ -3,8 +3,8 @@
 
 from faults_log.member import embedded, main
 from synod.base.usec import Usec
-from synod.log.driver import Driver
-from synod.log.ordered import BEGINNING, PATIENCE, Position
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.ordered import BEGINNING, PATIENCE, Position
 
 
 class StaleDriver(Driver):

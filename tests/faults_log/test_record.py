@@ -9,7 +9,7 @@ from faults_log.histories import Pen, Sum, collect, dump, faults
 from faults_log.kinds import KINDS
 from faults_log.record import Run, result, stillness, table
 from faults_log.recorder import drawn
-from synod.sim.history import Operation
+from synod.sim.core.history import Operation
 
 RUN = Run(number=1, engine="embedded", kind="power-leader", text="power loss of the leader", node="node1",
           leader="node1", operations=400, unknown=2, still_sec=0.3)

@@ -12,7 +12,7 @@ from synod.base.exits import ExitStatus
 from synod.cli.main import run, synodctl
 from synod.config.finding import Severity
 from synod.config.ini import FILE_BYTES_MAX
-from synod.config.verify import verify
+from synod.config.verify.linter import verify
 
 GOLDEN = Path(__file__).parent.parent / "golden/fleet"
 SHOP = GOLDEN / "shop"

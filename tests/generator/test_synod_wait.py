@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""generators/synod-wait: the protocol of its docstring, against scripted agents on a real socket."""
+"""libexec/synod-wait: the protocol of its docstring, against scripted agents on a real socket."""
 
 import contextlib
 import shutil
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-WAIT = Path(__file__).resolve().parents[2] / "generators/synod-wait"
+WAIT = Path(__file__).resolve().parents[2] / "libexec/synod-wait"
 
 
 class ScriptedAgent:

@@ -13,7 +13,7 @@ from synod.base.usec import parse_span
 from synod.config.ini import parse
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
-from synod.engine.lease import LeaseTiming
+from synod.engine.fencing.lease import LeaseTiming
 
 ROOT = Path(__file__).resolve().parents[2]
 UNITS = ROOT / "units"

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
+from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.gossip.effects import AttributesChanged, Effect, SendPacket, StatusChanged
 from synod.gossip.events import (
     Event,
@@ -26,7 +27,6 @@ from synod.gossip.machine import Gossip
 from synod.gossip.members import Status
 from synod.gossip.messages import Attributes, Message, bytes_max
 from synod.gossip.timing import COMPOUND_BYTES_MAX, MESSAGES_MAX, Timing
-from synod.wire.gossip import decode_gossip, encode_gossip
 
 MSEC = 1000
 SEC = 1_000_000

@@ -14,7 +14,7 @@ NAME = "testcommand"
 
 def synodctl_lab(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "SYNOD_LAB": NAME}
-    command = (sys.executable, "-c", "from synod.cli.lab import lab; lab()", *arguments)
+    command = (sys.executable, "-c", "from synod.cli.verbs.lab import lab; lab()", *arguments)
     return subprocess.run(command, env=environment, input=stdin, text=True, capture_output=True, timeout=60,
                           check=False, cwd="/")
 

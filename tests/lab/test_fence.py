@@ -37,7 +37,7 @@ with socket.create_connection((sys.argv[1], 7000), timeout=10) as stream:
 # What the agent of a node will do: read the files, fence, say what came of it.
 FENCE = """import asyncio, sys
 from synod.config.fence import load_fence
-from synod.devices.register import FenceRegister
+from synod.host.fence.registry import FenceRegister
 result = asyncio.run(FenceRegister(load_fence()).fence(sys.argv[1]))
 print(type(result).__name__, result.reason)
 """

@@ -10,27 +10,21 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.clients import Clients
-from synod.ledger.delivery import Delivery
-from synod.ledger.effects import Committed, ProposalRejected, Role
-from synod.ledger.election import Election
-from synod.ledger.entries import Entry, Log
-from synod.ledger.following import Following
-from synod.ledger.leadership import Leadership
-from synod.ledger.machine import Raft
-from synod.ledger.messages import (
-    AppendAccepted,
-    AppendEntries,
-    PreVoteReply,
-    Reply,
-    VoteReply,
-)
-from synod.ledger.pair import partner
-from synod.ledger.quorum import reached
-from synod.ledger.reads import Barrier, Readers
-from synod.ledger.replication import Replication
-from synod.ledger.requests import EffectiveRequests
-from synod.ledger.state import State
+from synod.log.protocol.dedup import EffectiveRequests
+from synod.log.protocol.delivery import Delivery
+from synod.log.protocol.effects import Committed, ProposalRejected, Role
+from synod.log.protocol.entries import Entry, Log
+from synod.log.protocol.messages import AppendAccepted, AppendEntries, PreVoteReply, Reply, VoteReply
+from synod.log.protocol.quorum import reached
+from synod.log.protocol.two_node import partner
+from synod.log.raft.clients import Clients
+from synod.log.raft.election import Election
+from synod.log.raft.follower import Following
+from synod.log.raft.leader import Leadership
+from synod.log.raft.machine import Raft
+from synod.log.raft.read_index import Barrier, Readers
+from synod.log.raft.replication import Replication
+from synod.log.raft.state import State
 
 Mutate = Callable[[pytest.MonkeyPatch], None]
 MUTATIONS: dict[str, tuple[Mutate, tuple[str, ...]]] = {}
@@ -124,7 +118,7 @@ def entries_are_acknowledged_before_persisted(patch: pytest.MonkeyPatch) -> None
 
 @caught_by("voted before durable", "one vote per term")
 def vote_leaves_before_it_is_durable(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.ledger.state.State.is_vote_durable", True)
+    patch.setattr("synod.log.raft.state.State.is_vote_durable", True)
 
 
 @caught_by("durability", "state machine safety", "leader completeness")
@@ -171,7 +165,7 @@ def new_leader_answers_reads_before_its_first_commit(patch: pytest.MonkeyPatch) 
 
 @caught_by(*TWO_TRUTHS)
 def pair_is_left_without_the_word_of_both(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.ledger.state.electorates", lambda views: (views[-1].voters,))
+    patch.setattr("synod.log.raft.state.electorates", lambda views: (views[-1].voters,))
 
 
 @caught_by(*TWO_TRUTHS)
@@ -183,7 +177,7 @@ def node_that_has_just_booted_goes_on_alone(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by(*TWO_TRUTHS)
 def pair_that_may_not_be_one_is_trusted(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.ledger.state.partner", lambda name, views: partner(name, views[-1:]))
+    patch.setattr("synod.log.raft.state.partner", lambda name, views: partner(name, views[-1:]))
 
 
 @caught_by(*TWO_TRUTHS)
@@ -231,7 +225,7 @@ def votes_of_an_older_term_count(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("election by a majority", *TWO_TRUTHS)
 def half_of_the_voters_are_a_majority(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.ledger.quorum.majority", lambda count: max(1, count // 2))
+    patch.setattr("synod.log.protocol.quorum.majority", lambda count: max(1, count // 2))
 
 
 @caught_by(*TWO_TRUTHS)

@@ -11,15 +11,15 @@ import pytest
 from core_mutations import caught_by
 
 from synod.base.errors import StorageError
-from synod.ledger.effects import Committed, Install, Persist
-from synod.ledger.entries import Durable, ReqId
-from synod.ledger.events import Persisted
-from synod.sim.history import Call, Recorder, Value
+from synod.log.protocol.effects import Committed, Install, Persist
+from synod.log.protocol.entries import Durable, ReqId
+from synod.log.protocol.events import Persisted
+from synod.log.wal.frames import Frame, decode_frame, encode_writes
+from synod.sim.core.history import Call, Recorder, Value
 from synod.sim.log.clients import Clients, Registers
 from synod.sim.log.disk import Disk
 from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
-from synod.store.frames import Frame, decode_frame, encode_writes
 
 _FORGOTTEN = ("one vote per term", "leader completeness", "state machine safety", "durability",
               "election safety", "log matching", "linearizability")
@@ -70,20 +70,20 @@ def failed_sync_is_taken_for_a_good_one(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("damage")
 def damage_is_taken_for_a_torn_write(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.store.replay.damage_in", lambda tail, offset, number: None)
+    patch.setattr("synod.log.wal.replay.damage_in", lambda tail, offset, number: None)
 
 
 @caught_by("torn write")
 def torn_write_is_taken_for_damage(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.store.replay.damage_in", lambda tail, offset, number: "the last frame is bad")
+    patch.setattr("synod.log.wal.replay.damage_in", lambda tail, offset, number: "the last frame is bad")
 
 
 @caught_by("torn write", "damage")
 def checksums_are_not_looked_at(patch: pytest.MonkeyPatch) -> None:
     def careless(head: bytes, body: bytes) -> Frame | None:
-        patch.setattr("synod.store.frames._checksum", lambda *_: int.from_bytes(head[8:12]))
+        patch.setattr("synod.log.wal.frames._checksum", lambda *_: int.from_bytes(head[8:12]))
         return decode_frame(head, body)
-    patch.setattr("synod.store.replay.decode_frame", careless)
+    patch.setattr("synod.log.wal.replay.decode_frame", careless)
 
 
 @caught_by("torn write", *_FORGOTTEN)

@@ -32,7 +32,7 @@ from dataclasses import fields
 
 from synod.base.ids import Index, NodeName
 from synod.base.usec import Usec, parse_span
-from synod.ledger.effects import (
+from synod.log.protocol.effects import (
     ChangeRejected,
     Committed,
     Effect,
@@ -47,8 +47,8 @@ from synod.ledger.effects import (
     TransferRejected,
     ViewChange,
 )
-from synod.ledger.entries import Entry, ReqId
-from synod.ledger.events import (
+from synod.log.protocol.entries import Entry, ReqId
+from synod.log.protocol.events import (
     ChangeMembership,
     Compact,
     PeerDoubted,
@@ -63,9 +63,9 @@ from synod.ledger.events import (
     Tick,
     TransferLeadership,
 )
-from synod.ledger.membership import Operation
-from synod.ledger.messages import Message, PreVoteRequest, VoteRequest
-from synod.ledger.timing import Timing
+from synod.log.protocol.membership import Operation
+from synod.log.protocol.messages import Message, PreVoteRequest, VoteRequest
+from synod.log.protocol.timing import Timing
 from synod.sim.log.host import Host
 from synod.sim.log.world import World
 

@@ -7,16 +7,16 @@ import pytest
 from core_mutations import TWO_TRUTHS, caught_by
 
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.archive import Archive
-from synod.ledger.entries import Log
-from synod.ledger.events import Compact
-from synod.ledger.following import Following
-from synod.ledger.messages import InstallSnapshot
-from synod.ledger.requests import EffectiveRequests
-from synod.ledger.snapshot import Snapshot, decode_snapshot
-from synod.ledger.state import State
-from synod.ledger.stored import Stored
-from synod.ledger.streaming import Incoming
+from synod.log.protocol.dedup import EffectiveRequests
+from synod.log.protocol.entries import Log
+from synod.log.protocol.events import Compact
+from synod.log.protocol.messages import InstallSnapshot
+from synod.log.protocol.snapshot import Snapshot, decode_snapshot
+from synod.log.protocol.stored import Stored
+from synod.log.raft.compaction import Archive
+from synod.log.raft.follower import Following
+from synod.log.raft.snapshot_transfer import Incoming
+from synod.log.raft.state import State
 from synod.sim.log.host import Host
 
 

@@ -4,10 +4,10 @@
 from ledger_stage import Stage
 
 from synod.base.ids import NodeName
-from synod.ledger.effects import Committed, ProposalRejected
-from synod.ledger.entries import ReqId
-from synod.ledger.events import Receive, Several
-from synod.ledger.messages import ForwardRefused
+from synod.log.protocol.effects import Committed, ProposalRejected
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Receive, Several
+from synod.log.protocol.messages import ForwardRefused
 
 A, B = NodeName("A"), NodeName("B")
 

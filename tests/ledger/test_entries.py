@@ -4,8 +4,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.entries import Entry, Log, ReqId
-from synod.ledger.timing import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
+from synod.log.protocol.entries import Entry, Log, ReqId
+from synod.log.protocol.timing import BATCH_BYTES_MAX, BATCH_ENTRIES_MAX
 
 
 def entry(index: int, term: int = 1, size: int = 0) -> Entry:

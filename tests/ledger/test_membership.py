@@ -6,9 +6,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.ids import Index, NodeName
-from synod.ledger.membership import Configuration, Operation, Views
-from synod.ledger.quorum import majority
-from synod.ledger.timing import VOTERS_MAX
+from synod.log.protocol.membership import Configuration, Operation, Views
+from synod.log.protocol.quorum import majority
+from synod.log.protocol.timing import VOTERS_MAX
 
 NAMES = [NodeName(f"n{number}") for number in range(12)]
 

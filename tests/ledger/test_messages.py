@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
-from synod.ledger.entries import Entry, ReqId
-from synod.ledger.events import Receive, Tick
-from synod.ledger.membership import Configuration
-from synod.ledger.messages import (
+from synod.log.protocol.entries import Entry, ReqId
+from synod.log.protocol.events import Receive, Tick
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.messages import (
     AppendAccepted,
     AppendEntries,
     AppendRefused,
@@ -27,8 +27,8 @@ from synod.ledger.messages import (
     VoteRequest,
     is_sensible,
 )
-from synod.ledger.timing import BOOT_LENGTH_MAX, COUNT_MAX, PAYLOAD_BYTES_MAX
-from synod.sim.log.storms import make_storm
+from synod.log.protocol.timing import BOOT_LENGTH_MAX, COUNT_MAX, PAYLOAD_BYTES_MAX
+from synod.sim.log.fuzz import make_storm
 
 NAMES = [NodeName(name) for name in ("n1", "n2", "n3", "stranger")]
 numbers = st.integers(-1, 6) | st.sampled_from([COUNT_MAX - 1, COUNT_MAX, 1 << 70])

@@ -8,9 +8,9 @@ import pytest
 import snapshot_mutations
 from core_mutations import MUTATIONS
 
-from synod.sim.log.storms import make_storm
-from synod.sim.log.storms import play as weather
-from synod.sim.violation import ViolationError
+from synod.sim.core.violation import ViolationError
+from synod.sim.log.fuzz import make_storm
+from synod.sim.log.fuzz import play as weather
 
 from .test_machine import SCRIPTS, play
 

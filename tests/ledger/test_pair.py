@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.ledger.pair: two voters of which one has gone on alone, and what they need of each other then."""
+"""synod.log.protocol.two_node: two voters of which one has gone on alone, and what they need of each other then."""
 
 from random import Random
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import Usec
-from synod.ledger.effects import Persist, Role, Send
-from synod.ledger.entries import Durable, Entry, HardState, ReqId
-from synod.ledger.events import Event, Persisted, Receive, Tick
-from synod.ledger.machine import Raft
-from synod.ledger.membership import Configuration
+from synod.log.protocol.effects import Persist, Role, Send
+from synod.log.protocol.entries import Durable, Entry, HardState, ReqId
+from synod.log.protocol.events import Event, Persisted, Receive, Tick
+from synod.log.protocol.membership import Configuration
+from synod.log.raft.machine import Raft
 
 A, B = NodeName("a"), NodeName("b")
 ALONE = Configuration(voters=(A,), learners=(B,))

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName
-from synod.ledger.quorum import Outcome, majority, reached, tally
+from synod.log.protocol.quorum import Outcome, majority, reached, tally
 
 NAMES = [NodeName(f"n{number}") for number in range(9)]
 voters = st.lists(st.sampled_from(NAMES), unique=True, max_size=7)

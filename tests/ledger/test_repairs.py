@@ -3,8 +3,8 @@
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.ledger.events import ChangeMembership
-from synod.ledger.membership import Operation
+from synod.log.protocol.events import ChangeMembership
+from synod.log.protocol.membership import Operation
 from synod.sim.log.repairs import can_spare
 from synod.sim.log.seeded import SeededWorld
 

@@ -3,9 +3,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName
-from synod.ledger.entries import ReqId
-from synod.ledger.requests import WINDOW, EffectiveRequests
-from synod.ledger.timing import CLIENTS_MAX, COUNT_MAX
+from synod.log.protocol.dedup import WINDOW, EffectiveRequests
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.timing import CLIENTS_MAX, COUNT_MAX
 
 
 def req(seq: int, client: str = "n1", boot: str = "b") -> ReqId:

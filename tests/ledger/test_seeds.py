@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from synod.sim.log.storms import make_storm, play
-from synod.sim.schedules import endure
+from synod.sim.core.schedules import endure
+from synod.sim.log.fuzz import make_storm, play
 
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 PER_TEST = 25

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from synod.sim.log.storms import make_storm, play
+from synod.sim.log.fuzz import make_storm, play
 
 
 def test_snapshots_are_installed_in_a_good_part_of_the_storms() -> None:

@@ -2,7 +2,7 @@
 import pytest
 
 from synod.base.usec import Usec
-from synod.ledger.timing import Timing
+from synod.log.protocol.timing import Timing
 
 
 def test_defaults_are_possible() -> None:

@@ -9,15 +9,15 @@ from pathlib import Path
 from typing import TypeVar
 
 from synod.base.ids import NodeName
-from synod.log.driver import Driver
-from synod.log.embedded import Peer, RaftPerformer, open_log
-from synod.log.ordered import BEGINNING, Entry, Event, OrderedLog, Position
-from synod.log.writer import FILE, create_log
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.embedded import Peer, RaftPerformer, open_log
+from synod.log.runtime.ordered import BEGINNING, Entry, Event, OrderedLog, Position
+from synod.log.runtime.writer import FILE, create_log
+from synod.log.wal.frames import Identity
+from synod.log.wal.snapshots import snapshot_of
 from synod.net.authority import create_authority, create_key, create_request, fingerprint, issue
 from synod.net.keys import TlsIdentity
 from synod.net.streams import PeerAddress
-from synod.store.frames import Identity
-from synod.store.snapshots import snapshot_of
 
 LOOPBACK = "127.0.0.1"
 NAMES = tuple(NodeName(f"node{number}") for number in (1, 2, 3))

@@ -8,13 +8,13 @@ from pathlib import Path
 from log_cluster import Cluster
 
 from synod.base.ids import NodeName
-from synod.etcd.keys import Keys
-from synod.etcd.questions import TXN, read, txn
-from synod.ledger.effects import Ask, Effect
-from synod.ledger.events import Answered, Outcome
-from synod.log.driver import Driver
-from synod.log.etcd import EtcdPerformer, open_log
-from synod.log.ordered import OrderedLog
+from synod.log.etcd.keys import Keys
+from synod.log.etcd.requests import TXN, read, txn
+from synod.log.protocol.effects import Ask, Effect
+from synod.log.protocol.events import Answered, Outcome
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.etcd import EtcdPerformer, open_log
+from synod.log.runtime.ordered import OrderedLog
 
 sys.path.insert(0, str(Path(__file__).parent.parent / "etcd"))
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What every engine of the ordered log promises: G1 to G10 of synod.log.ordered, each with its test."""
+"""What every engine of the ordered log promises: G1 to G10 of synod.log.runtime.ordered, each with its test."""
 
 import asyncio
 import contextlib
@@ -11,12 +11,12 @@ from log_cluster import Cluster, find, take
 from synod.base.errors import NotQuorateError, RefusedError, SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.ledger.effects import Install, QuorumLost, ViewChange
-from synod.ledger.entries import ReqId
-from synod.ledger.membership import Operation
-from synod.ledger.requests import WINDOW
-from synod.ledger.timing import PAYLOAD_BYTES_MAX, PENDING_PROPOSALS_MAX
-from synod.log.ordered import (
+from synod.log.protocol.dedup import WINDOW
+from synod.log.protocol.effects import Install, QuorumLost, ViewChange
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.membership import Operation
+from synod.log.protocol.timing import PAYLOAD_BYTES_MAX, PENDING_PROPOSALS_MAX
+from synod.log.runtime.ordered import (
     BEGINNING,
     BusyError,
     Entry,

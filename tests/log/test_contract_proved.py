@@ -15,18 +15,18 @@ from log_cluster import Cluster, EmbeddedCluster
 
 from synod.base.ids import Term
 from synod.base.usec import Usec
-from synod.ledger import quorum
-from synod.ledger.clients import Clients
-from synod.ledger.effects import Committed, Persist, ProposalRejected, ReadReady, ViewChange
-from synod.ledger.entries import ReqId
-from synod.ledger.events import Compact, Event, Propose
-from synod.ledger.leadership import Leadership
-from synod.ledger.requests import EffectiveRequests
-from synod.log import driver
-from synod.log.driver import Driver
-from synod.log.history import History, Row
-from synod.log.ordered import Position
-from synod.log.writer import LogWriter
+from synod.log.protocol import quorum
+from synod.log.protocol.dedup import EffectiveRequests
+from synod.log.protocol.effects import Committed, Persist, ProposalRejected, ReadReady, ViewChange
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Compact, Event, Propose
+from synod.log.raft.clients import Clients
+from synod.log.raft.leader import Leadership
+from synod.log.runtime import driver
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.history import History, Row
+from synod.log.runtime.ordered import Position
+from synod.log.runtime.writer import LogWriter
 
 from . import test_contract as contract
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-from synod.ledger.requests import WINDOW
-from synod.log.numbers import Numbers
+from synod.log.protocol.dedup import WINDOW
+from synod.log.runtime.driver import Numbers
 
 
 def test_what_was_refused_is_used_again() -> None:

@@ -11,14 +11,14 @@ import pytest
 
 from synod.base.errors import NoSuchObjectError, StorageError
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Entry, HardState
-from synod.ledger.membership import Configuration
-from synod.ledger.snapshot import Snapshot
-from synod.log.writer import LogWriter, create_log
-from synod.store.frames import Identity
-from synod.store.times import entry_at
-from synod.store.wal import FILE
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Entry, HardState
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Snapshot
+from synod.log.runtime.writer import LogWriter, create_log
+from synod.log.wal.frames import Identity
+from synod.log.wal.times import entry_at
+from synod.log.wal.wal import FILE
 
 NODE1 = Identity(cluster="prod", node=NodeName("node1"))
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.command: the bytes on disk never change, and nothing but a command is read back."""
+"""synod.model.commands: the bytes on disk never change, and nothing but a command is read back."""
 
 from dataclasses import fields
 
@@ -10,7 +10,9 @@ from hypothesis import strategies as st
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import Condition, Operator, Preference
-from synod.model.command import (
+from synod.model.commands import (
+    COMMAND_BYTES_MAX,
+    COMMANDS,
     AddToken,
     AdoptSpec,
     Alarm,
@@ -49,8 +51,9 @@ from synod.model.command import (
     TicketVerb,
     Turn,
     Wish,
+    decode_command,
+    encode_command,
 )
-from synod.model.payload import COMMAND_BYTES_MAX, COMMANDS, decode_command, encode_command
 from synod.model.spec import UnitSpec
 
 A, B = NodeName("a"), NodeName("b")

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.company: wishes about other units."""
+"""synod.model.placement: wishes about other units."""
 
 import pytest
 
 from synod.base.ids import UnitName
 from synod.model.attributes import INFINITY
-from synod.model.company import Company
+from synod.model.placement import Company
 from synod.model.spec import UnitSpec
 
 DB, WEB = UnitName("db.service"), UnitName("web.service")

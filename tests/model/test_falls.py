@@ -4,10 +4,10 @@
 import pytest
 
 from synod.base.ids import UnitName
-from synod.model.command import Desired
-from synod.model.falls import is_left_without
+from synod.model.commands import Desired
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
+from synod.model.transaction import is_left_without
 
 
 def named(level: int) -> tuple[UnitName, UnitName]:

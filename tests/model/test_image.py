@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.model import command
+from synod.model import commands
 from synod.model.attributes import Condition, Operator, Preference
-from synod.model.command import Command, Desired, Ending, NodeState, Proof, RoleWish, TicketVerb
-from synod.model.image import Imager, decode_state, encode_state
+from synod.model.commands import Command, Desired, Ending, NodeState, Proof, RoleWish, TicketVerb
+from synod.model.placement import Share
 from synod.model.rows import Grant, Row
-from synod.model.shares import Share
+from synod.model.snapshot import Imager, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
 
@@ -52,9 +52,9 @@ def specs(draw: st.DrawFn, unit: UnitName) -> UnitSpec:
 
 @st.composite
 def reports(draw: st.DrawFn) -> Command:
-    made = [command.SpecReport(unit=unit, spec=draw(st.none() | specs(unit)), is_running=draw(st.booleans()))
+    made = [commands.SpecReport(unit=unit, spec=draw(st.none() | specs(unit)), is_running=draw(st.booleans()))
             for unit in draw(st.lists(units, unique=True))]
-    return command.ReportSpecs(node=draw(nodes), reports=tuple(made), is_complete=draw(st.booleans()))
+    return commands.ReportSpecs(node=draw(nodes), reports=tuple(made), is_complete=draw(st.booleans()))
 
 
 def builds(kind: type, **fields: st.SearchStrategy[object]) -> st.SearchStrategy[Command]:
@@ -70,54 +70,54 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
     choices: list[Command] = []
     if place is not None:
         choices += [
-            command.SetNode(node=node, state=draw(st.sampled_from(NodeState)), since=place.since),
-            command.Fenced(node=node, boot=place.boot, proof=draw(st.sampled_from(Proof)), by=node,
+            commands.SetNode(node=node, state=draw(st.sampled_from(NodeState)), since=place.since),
+            commands.Fenced(node=node, boot=place.boot, proof=draw(st.sampled_from(Proof)), by=node,
                            since=place.since),
         ]
     if row is not None:
         instance, is_found = draw(small), node in row.found
-        order = command.GrantOrder(unit=unit, instance=instance, node=node, in_place=is_found)
-        choices.append(command.Plan(revision=state.revision, grants=(order,), revokes=()))
-        choices += [command.ForgetFailures(unit=unit, node=where, count=setback.count)
+        order = commands.GrantOrder(unit=unit, instance=instance, node=node, in_place=is_found)
+        choices.append(commands.Plan(revision=state.revision, grants=(order,), revokes=()))
+        choices += [commands.ForgetFailures(unit=unit, node=where, count=setback.count)
                     for where, setback in row.setbacks.items()]
     if grant is not None:
-        revoke = command.RevokeOrder(unit=unit, instance=grant.instance, epoch=grant.epoch)
+        revoke = commands.RevokeOrder(unit=unit, instance=grant.instance, epoch=grant.epoch)
         choices += [
-            command.Plan(revision=state.revision, grants=(), revokes=(revoke,)),
-            command.Release(unit=unit, node=grant.node, epoch=grant.epoch, reason="it did",
+            commands.Plan(revision=state.revision, grants=(), revokes=(revoke,)),
+            commands.Release(unit=unit, node=grant.node, epoch=grant.epoch, reason="it did",
                             ending=draw(st.sampled_from(Ending)), was_up=draw(st.booleans())),
-            command.Turn(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
-            command.Interruption(unit=unit, node=grant.node, epoch=grant.epoch,
+            commands.Turn(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
+            commands.Interruption(unit=unit, node=grant.node, epoch=grant.epoch,
                                  has_failed=draw(st.booleans())),
         ]
-    return draw(st.sampled_from(choices or [command.AddToken(token="spare", secret_hash=SECRET)]))
+    return draw(st.sampled_from(choices or [commands.AddToken(token="spare", secret_hash=SECRET)]))
 
 
 anything = st.one_of(
-    builds(command.AddToken, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET)),
-    builds(command.Join, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
+    builds(commands.AddToken, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET)),
+    builds(commands.Join, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
            address=st.just("192.0.2.1"), port=st.just(8470), fingerprint=st.just("f"),
            role=st.sampled_from(RoleWish)),
-    builds(command.SetNode, node=nodes, state=st.sampled_from(NodeState),
+    builds(commands.SetNode, node=nodes, state=st.sampled_from(NodeState),
            boot=st.sampled_from(["", "b1", "b2"]), has_fuse=st.sampled_from([None, True, False])),
-    builds(command.DrainNode, node=nodes, is_drained=st.booleans()),
-    builds(command.RemoveNode, node=nodes),
+    builds(commands.DrainNode, node=nodes, is_drained=st.booleans()),
+    builds(commands.RemoveNode, node=nodes),
     reports(),
-    builds(command.AdoptSpec, unit=units, node=nodes),
-    builds(command.Wish, unit=units, desired=st.sampled_from(Desired), node=nodes),
-    builds(command.MoveUnit, unit=units, node=nodes),
-    builds(command.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)), ending=st.sampled_from(Ending)),
-    builds(command.Observe, node=nodes, observations=st.lists(st.builds(
-        command.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])),
+    builds(commands.AdoptSpec, unit=units, node=nodes),
+    builds(commands.Wish, unit=units, desired=st.sampled_from(Desired), node=nodes),
+    builds(commands.MoveUnit, unit=units, node=nodes),
+    builds(commands.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)), ending=st.sampled_from(Ending)),
+    builds(commands.Observe, node=nodes, observations=st.lists(st.builds(
+        commands.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])),
         max_size=3).map(tuple)),
-    builds(command.Alarm, node=nodes, unit=units, text=st.just("something")),
-    builds(command.ReportDevices, node=nodes, targets=st.lists(nodes, unique=True).map(tuple)),
-    builds(command.SetAttribute, node=nodes, name=st.sampled_from(["cpu", "name"]),
+    builds(commands.Alarm, node=nodes, unit=units, text=st.just("something")),
+    builds(commands.ReportDevices, node=nodes, targets=st.lists(nodes, unique=True).map(tuple)),
+    builds(commands.SetAttribute, node=nodes, name=st.sampled_from(["cpu", "name"]),
            value=st.sampled_from(["", "4"])),
-    builds(command.SetTicket, ticket=st.sampled_from(["north", "south"]), verb=st.sampled_from(TicketVerb),
+    builds(commands.SetTicket, ticket=st.sampled_from(["north", "south"]), verb=st.sampled_from(TicketVerb),
            at_usec=small),
-    builds(command.Pause, is_paused=st.booleans()),
-    builds(command.SetProperty, name=st.sampled_from(["Strategy", "Later"]),
+    builds(commands.Pause, is_paused=st.booleans()),
+    builds(commands.SetProperty, name=st.sampled_from(["Strategy", "Later"]),
            value=st.sampled_from(["", "minimal"])),
 )
 
@@ -125,16 +125,16 @@ anything = st.one_of(
 def founded() -> ClusterState:
     """Return a cluster of all nodes, whose units were reported."""
     state = ClusterState()
-    state.apply(command.Found(cluster="c", cluster_id="id", node=NODES[0], address="192.0.2.1", port=8470,
+    state.apply(commands.Found(cluster="c", cluster_id="id", node=NODES[0], address="192.0.2.1", port=8470,
                               fingerprint="f"), 1)
     for node in NODES[1:]:
-        state.apply(command.AddToken(token="t", secret_hash=SECRET), state.applied + 1)
-        state.apply(command.Join(token="t", secret_hash=SECRET, node=node, address="192.0.2.1", port=8470,
+        state.apply(commands.AddToken(token="t", secret_hash=SECRET), state.applied + 1)
+        state.apply(commands.Join(token="t", secret_hash=SECRET, node=node, address="192.0.2.1", port=8470,
                                  fingerprint="f", role=RoleWish.AUTOMATIC), state.applied + 1)
-    found = tuple(command.SpecReport(unit=unit, spec=UnitSpec(unit=unit)) for unit in UNITS)
+    found = tuple(commands.SpecReport(unit=unit, spec=UnitSpec(unit=unit)) for unit in UNITS)
     for node in NODES:
-        state.apply(command.SetNode(node=node, state=NodeState.ONLINE, boot="b1"), state.applied + 1)
-        state.apply(command.ReportSpecs(node=node, reports=found), state.applied + 1)
+        state.apply(commands.SetNode(node=node, state=NodeState.ONLINE, boot="b1"), state.applied + 1)
+        state.apply(commands.ReportSpecs(node=node, reports=found), state.applied + 1)
     return state
 
 
@@ -162,10 +162,10 @@ def test_rows_that_a_removal_touches_and_does_not_tell_of_are_written_anew() -> 
     state, imager = founded(), Imager()
     unit, node = UNITS[0], NODES[1]
     for one in (
-        command.Observe(node=node, observations=(command.Observation(unit=unit, active="active"),)),
-        command.ReportSpecs(node=node, reports=(command.SpecReport(unit=unit, spec=None),)),
-        command.SetNode(node=node, state=NodeState.LEFT, boot="b1"),
-        command.RemoveNode(node=node),
+        commands.Observe(node=node, observations=(commands.Observation(unit=unit, active="active"),)),
+        commands.ReportSpecs(node=node, reports=(commands.SpecReport(unit=unit, spec=None),)),
+        commands.SetNode(node=node, state=NodeState.LEFT, boot="b1"),
+        commands.RemoveNode(node=node),
     ):
         imager.applied(one, state.apply(one, state.applied + 1))
         assert imager.encode(state) == encode_state(state)
@@ -174,12 +174,12 @@ def test_rows_that_a_removal_touches_and_does_not_tell_of_are_written_anew() -> 
 def test_so_are_instances_that_a_stop_reaches_and_the_next_start() -> None:
     state, imager = founded(), Imager()
     (db, web, _), node = UNITS, NODES[0]
-    report = command.SpecReport(unit=web, spec=UnitSpec(unit=web, requires=(db,), instances=None))
-    seen = tuple(command.Observation(unit=unit, active="active") for unit in (db, web))
+    report = commands.SpecReport(unit=web, spec=UnitSpec(unit=web, requires=(db,), instances=None))
+    seen = tuple(commands.Observation(unit=unit, active="active") for unit in (db, web))
     for one in (
-        *(command.ReportSpecs(node=name, reports=(report,)) for name in NODES),
-        command.Observe(node=node, observations=seen),
-        *(command.Wish(unit=db, desired=word, node=node) for word in (Desired.STOPPED, Desired.STARTED)),
+        *(commands.ReportSpecs(node=name, reports=(report,)) for name in NODES),
+        commands.Observe(node=node, observations=seen),
+        *(commands.Wish(unit=db, desired=word, node=node) for word in (Desired.STOPPED, Desired.STARTED)),
     ):
         imager.applied(one, state.apply(one, state.applied + 1))
         assert imager.encode(state) == encode_state(state)
@@ -228,8 +228,8 @@ def test_the_first_version_is_read() -> None:
 def test_preferences_that_knew_no_comparison_are_read() -> None:
     wish = Preference(attribute="rack", value="r1", score=7)
     state = founded()
-    report = command.SpecReport(unit=UNITS[0], spec=UnitSpec(unit=UNITS[0], prefer=(wish,)))
-    state.apply(command.ReportSpecs(node=next(iter(state.nodes)), reports=(report,)), 9)
+    report = commands.SpecReport(unit=UNITS[0], spec=UnitSpec(unit=UNITS[0], prefer=(wish,)))
+    state.apply(commands.ReportSpecs(node=next(iter(state.nodes)), reports=(report,)), 9)
     now, before = map(msgpack.packb, (["rack", "r1", 7, "="], ["rack", "r1", 7]))
     data = encode_state(state)
     assert now in data

@@ -3,8 +3,8 @@
 
 import pytest
 
-from synod.model.pieces import first_piece
 from synod.model.spec import UnitSpec
+from synod.model.spec_index import first_piece
 
 A, B, C, OLD = "a.service", "b.service", "c.service", "old.service"
 

@@ -3,8 +3,8 @@
 
 import pytest
 
-from synod.model.command import SetProperty
-from synod.model.properties import STRATEGY, check_property, value_of
+from synod.model.attributes import STRATEGY, check_property, value_of
+from synod.model.commands import SetProperty
 from synod.model.state import ClusterState
 
 

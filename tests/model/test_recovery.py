@@ -7,11 +7,11 @@ import pytest
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import Condition, Operator
-from synod.model.command import Desired, Ending, NodeState, Release, RoleWish
+from synod.model.commands import Desired, Ending, NodeState, Release, RoleWish
 from synod.model.recovery import note_failure, refuges
 from synod.model.rows import Failure, NodeRow, Row, Setback
 from synod.model.spec import UnitSpec, digest
-from synod.model.specs import SpecBook
+from synod.model.spec_index import SpecBook
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 DB = UnitName("db.service")

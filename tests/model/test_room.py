@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.room: amounts, spreads, and what attributes of nodes amount to."""
+"""synod.model.placement: amounts, spreads, and what attributes of nodes amount to."""
 
 import pytest
 
 from synod.base.ids import UnitName
-from synod.model.room import AMOUNT_MAX, MOST_MAX, Spread, Use, capacity, set_of
+from synod.model.placement import AMOUNT_MAX, MOST_MAX, Spread, Use, capacity, set_of
 
 
 def test_they_are_written_as_annotations_do():

@@ -12,9 +12,7 @@ from hypothesis import strategies as st
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.company import Company
-from synod.model.room import AMOUNT_MAX, Spread, Use
-from synod.model.shares import Share
+from synod.model.placement import AMOUNT_MAX, Company, Share, Spread, Use
 from synod.model.spec import NODE_LISTS, UNIT_LISTS, Reaction, UnitSpec, digest
 
 WEB = UnitName("web.service")

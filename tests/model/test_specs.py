@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.specs: the edges read backwards, always those of the specs that are adopted now."""
+"""synod.model.spec_index: the edges read backwards, always those of the specs that are adopted now."""
 
 from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.ids import UnitName
 from synod.model.spec import UNIT_LISTS, UnitSpec, digest
-from synod.model.specs import Edges, SpecBook
+from synod.model.spec_index import Edges, SpecBook
 
 NAMES = [UnitName(f"{letter}.service") for letter in "abcd"]
 lists = st.lists(st.sampled_from(NAMES), unique=True, max_size=3).map(tuple)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import ATTRIBUTES_MAX
-from synod.model.command import (
+from synod.model.commands import (
     AddToken,
     AdoptSpec,
     Alarm,

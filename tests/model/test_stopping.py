@@ -4,12 +4,12 @@
 import pytest
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.model.command import Desired, Ending, NodeState, Observation, Observe, Release
+from synod.model.commands import Desired, Ending, NodeState, Observation, Observe, Release
 from synod.model.grants import observe, release
 from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
-from synod.model.specs import Edges
-from synod.model.wishes import Wishes
+from synod.model.spec_index import Edges
+from synod.model.transaction import Wishes
 
 A = NodeName("a")
 DB, WEB, TOP = UnitName("db.service"), UnitName("web.service"), UnitName("top.service")

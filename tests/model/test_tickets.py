@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.command import (
+from synod.model.commands import (
     AdoptSpec,
     Desired,
     Found,

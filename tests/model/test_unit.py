@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.unit: what a unit's state means for the cluster."""
+"""synod.model.unit_state: what a unit's state means for the cluster."""
 
 import pytest
 
 from synod.base.ids import UnitName, is_unit_name
-from synod.model.unit import LocalUnit, bound_of, hold_of, mirror_of
+from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of
 
 DB = UnitName("db@x.service")
 

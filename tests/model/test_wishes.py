@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.wishes: what an end leads to; tests/engine/test_dependencies.py has the rest."""
+"""synod.model.transaction: what an end leads to; tests/engine/test_dependencies.py has the rest."""
 
 import pytest
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.command import Desired, Ending
+from synod.model.commands import Desired, Ending
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
-from synod.model.specs import Edges
-from synod.model.wishes import Wishes
+from synod.model.spec_index import Edges
+from synod.model.transaction import Wishes
 
 DB, WEB, LOG = UnitName("db.service"), UnitName("web.service"), UnitName("log.service")
 

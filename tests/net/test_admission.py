@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A flood of strangers takes neither all room nor that of members."""
 
-from synod.net.admission import Admission
+from synod.net.server import Admission
 
 
 def test_one_address_cannot_take_all_the_room() -> None:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.net.gateway: what is said of a question when a server answers badly, late, or not at all.
+"""synod.log.runtime.etcd_gateway: what is said of a question when a server answers badly, late, or not at all.
 
 How it gets on with a real etcd is in tests/etcd.
 """
@@ -13,10 +13,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 import pytest
 
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.ledger.effects import Ask
-from synod.ledger.events import Answered, Outcome
-from synod.net import gateway
-from synod.net.gateway import Endpoint, Gateway
+from synod.log.protocol.effects import Ask
+from synod.log.protocol.events import Answered, Outcome
+from synod.log.runtime import etcd_gateway
+from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 
 LOOPBACK = "127.0.0.1"
 NOBODY = Endpoint(LOOPBACK, 1)
@@ -217,7 +217,7 @@ async def test_a_machine_that_does_not_answer_at_all_costs_no_second() -> None:
         async with server(saying(http({}), times=2)) as endpoint:
             silent = Endpoint(*dead.getsockname())
             asker = Asker(silent, endpoint)
-            patience = gateway.CONNECT_USEC // USEC_PER_MSEC // 2
+            patience = etcd_gateway.CONNECT_USEC // USEC_PER_MSEC // 2
             assert (await asker.ask(patience=patience)).status is Outcome.DONE
             assert asker.gateway._endpoints == [endpoint, silent]
             await asker.gateway.stop()
@@ -324,7 +324,7 @@ async def test_the_next_watch_ends_the_one_before() -> None:
 
 
 async def test_a_line_without_an_end_is_not_read_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gateway, "ANSWER_BYTES_MAX", 100)
+    monkeypatch.setattr(etcd_gateway, "ANSWER_BYTES_MAX", 100)
     async with server(saying(chunked(*[b"x" * 60] * 4))) as endpoint:
         asker = Asker(endpoint)
         answer = await asker.ask("watch")

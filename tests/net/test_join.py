@@ -16,14 +16,23 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.net.authority import Authority, create_authority, create_key, create_request, fingerprint, issue
-from synod.net.join import JoinService, Wish, join
+from synod.net.frames import encode_frame
+from synod.net.join import (
+    JOIN_KIND,
+    MEMBER_CODEC,
+    Greeting,
+    JoinReply,
+    JoinRequest,
+    JoinService,
+    Member,
+    Wish,
+    join,
+)
 from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.streams import StreamPool
 from synod.net.tls import joining_context, server_context
 from synod.net.tokens import Token, hash_secret, matches, new_token
-from synod.wire.frames import encode_frame
-from synod.wire.join import JOIN_KIND, MEMBER_CODEC, Greeting, JoinReply, JoinRequest, Member
 
 from .conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, Cluster, Log, Node, new_identity
 

@@ -9,10 +9,9 @@ import pytest
 
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName
-from synod.net.keychain import GENERATION_MAX, Keychain, found_keys
+from synod.net.keychain import GENERATION_MAX, Keychain, KeyRing, KeyRow, encode_keys, found_keys
 from synod.net.keys import forget
 from synod.net.sealed import Opened, Opener, Sealer, new_session
-from synod.wire.gossipkeys import KeyRing, KeyRow, encode_keys
 
 A, B = NodeName("a"), NodeName("b")
 

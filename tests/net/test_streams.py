@@ -19,10 +19,10 @@ from synod.base.errors import SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.net.authority import create_authority, fingerprint
+from synod.net.frames import encode_frame
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
 from synod.net.streams import PeerAddress
 from synod.net.tls import ALPN_PEER, client_context
-from synod.wire.frames import encode_frame
 
 from .conftest import FOREIGN, LOOPBACK, QUICK, WAIT_SEC, Cluster, Node, new_identity
 

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.command import Desired, NodeState, RoleWish
-from synod.model.company import Company
+from synod.model.commands import Desired, NodeState, RoleWish
+from synod.model.placement import Company
 from synod.model.rows import Grant, NodeRow, Row, Setback
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState

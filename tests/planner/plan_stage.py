@@ -16,7 +16,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
-from synod.model.command import (
+from synod.model.commands import (
     AddToken,
     Command,
     Desired,
@@ -42,8 +42,8 @@ from synod.model.command import (
 )
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.planner.explain import explain
-from synod.planner.plan import decide, plan
+from synod.planner.units.plan import decide, plan
+from synod.planner.whatif.explain import explain
 
 
 class Stage:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.board: what is said of each node, followers included, and what the core makes of it."""
+"""synod.planner.units.placer: what is said of each node, followers included, and what the core makes of it."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -8,10 +8,10 @@ from plan_stage import Stage, annotate
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
-from synod.model.command import Desired, NodeState
+from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, Setback
 from synod.model.state import ClusterState
-from synod.planner.board import Board, followers
+from synod.planner.units.placer import Board, followers
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 

@@ -9,13 +9,13 @@ from plan_clusters import NODES, U, V, clusters, hold, make, spec_of
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY, Preference
-from synod.model.company import Company
+from synod.model.placement import Company
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.planner.board import NATIVE, Board
 from synod.planner.core.facts import Cluster, Location, Node, Pair, Resource, Role
-from synod.planner.core.schedule import plan as plan_by_core
-from synod.planner.plan import Placement, decide
+from synod.planner.pacemaker.schedule import plan as plan_by_core
+from synod.planner.units.placer import NATIVE, Board
+from synod.planner.units.plan import Placement, decide
 
 Scores = dict[NodeName, int]
 bans = st.dictionaries(st.sampled_from(NODES), st.just(-INFINITY), max_size=2)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.constraints: every reason why a node may not run a unit, in words."""
+"""synod.planner.units.constraints: every reason why a node may not run a unit, in words."""
 
 from dataclasses import replace
 
@@ -7,11 +7,11 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.command import Desired, Ending, NodeState, RoleWish
+from synod.model.commands import Desired, Ending, NodeState, RoleWish
 from synod.model.rows import Failure, NodeRow, Row, Setback
 from synod.model.spec import UnitSpec, digest
 from synod.model.state import ClusterState
-from synod.planner.constraints import obstacles, refusal, stands_in_the_way
+from synod.planner.units.constraints import obstacles, refusal, stands_in_the_way
 
 A, B = NodeName("a"), NodeName("b")
 DB, WEB = UnitName("db.service"), UnitName("web.service")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.counterfactual: the smallest change that lets a unit run, against trying all of them."""
+"""synod.planner.whatif.counterfactual: the smallest change that lets a unit run, against trying all of them."""
 
 from collections.abc import Sequence
 from itertools import combinations
@@ -11,15 +11,15 @@ from plan_clusters import clusters, spec_of
 from plan_stage import Stage, annotate
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.command import NodeState, RoleWish
-from synod.model.image import encode_state
+from synod.model.commands import NodeState, RoleWish
+from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
-from synod.planner import counterfactual as subject
-from synod.planner.constraints import obstacles
-from synod.planner.counterfactual import Answer, attempt, counterfactual, find_stuck
-from synod.planner.hindrances import everywhere, on_node, whereabouts
-from synod.planner.rehearsal import Rehearsal
-from synod.planner.remedies import Remedy
+from synod.planner.units.constraints import obstacles
+from synod.planner.whatif import counterfactual as subject
+from synod.planner.whatif.blockers import everywhere, on_node, whereabouts
+from synod.planner.whatif.counterfactual import Answer, attempt, counterfactual, find_stuck
+from synod.planner.whatif.dry_run import Rehearsal
+from synod.planner.whatif.remedies import Remedy
 
 DB, WEB = UnitName("db.service"), UnitName("web.service")
 MOST = 8

@@ -10,14 +10,14 @@ from plan_clusters import NODES, A, B, C, D, U, V, hold, make
 
 from synod.base.ids import NodeName
 from synod.model.attributes import Preference
-from synod.model.command import Desired, GrantOrder
-from synod.model.image import encode_state
+from synod.model.commands import Desired, GrantOrder
+from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.unit import UP_STATES
-from synod.planner.counterfactual import counterfactual
-from synod.planner.plan import plan
-from synod.planner.rehearsal import Rehearsal, settle
+from synod.model.unit_state import UP_STATES
+from synod.planner.units.plan import plan
+from synod.planner.whatif.counterfactual import counterfactual
+from synod.planner.whatif.dry_run import Rehearsal, settle
 
 WAL = Preference(attribute="wal", value="@", score=1)
 ROLE = UnitSpec(unit=V, colocate_with=(U,), prefer=(WAL,))

@@ -12,7 +12,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
-from synod.model.command import Desired, SetAttribute, Wish
+from synod.model.commands import Desired, SetAttribute, Wish
 
 CORPUS = Path(__file__).parent.parent / "config/corpus/bad"
 BLAMED = re.compile(r"^#: (?:contradiction|disjoint-nodes|too-few-nodes) .*\n.*\n", re.M)

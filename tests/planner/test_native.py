@@ -20,7 +20,7 @@ from synod.planner.core.facts import (
     Strategy,
     Tunables,
 )
-from synod.planner.core.schedule import plan
+from synod.planner.pacemaker.schedule import plan
 
 ZONES = ("north", "south")
 

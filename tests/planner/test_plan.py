@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.plan: placement, against a twin that says the rules as plainly as possible."""
+"""synod.planner.units.plan: placement, against a twin that says the rules as plainly as possible."""
 
 import random
 from collections.abc import Iterable
@@ -12,14 +12,14 @@ from plan_clusters import UNITS, A, B, C, U, V, W, X, clusters, hold, make, spec
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import INFINITY, Preference
-from synod.model.command import Command, Desired, Ending, GrantOrder, NodeState, Plan, RevokeOrder, RoleWish
-from synod.model.image import decode_state, encode_state
+from synod.model.commands import Command, Desired, Ending, GrantOrder, NodeState, Plan, RevokeOrder, RoleWish
 from synod.model.rows import Failure, Grant, NodeRow, Row, Setback
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec, digest
 from synod.model.state import ClusterState
-from synod.planner.plan import Placement as Placing
-from synod.planner.plan import Withdrawal, decide, plan
-from synod.planner.rehearsal import proofs, say, settle
+from synod.planner.units.plan import Placement as Placing
+from synod.planner.units.plan import Withdrawal, decide, plan
+from synod.planner.whatif.dry_run import proofs, say, settle
 
 T = TypeVar("T")
 Placement = dict[UnitName, tuple[NodeName, ...]]

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.rollout: what new annotations do, and that they do it when they come."""
+"""synod.planner.whatif.rollout: what new annotations do, and that they do it when they come."""
 
 from dataclasses import replace
 
@@ -9,10 +9,10 @@ from plan_clusters import clusters, few, spec_of
 from plan_stage import Stage, annotate
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.image import decode_state, encode_state
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
-from synod.planner.rehearsal import settle
-from synod.planner.rollout import Action, Outcome, roll_out
+from synod.planner.whatif.dry_run import settle
+from synod.planner.whatif.rollout import Action, Outcome, roll_out
 
 A = NodeName("a")
 DB, WEB = UnitName("db.service"), UnitName("web.service")

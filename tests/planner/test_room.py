@@ -12,15 +12,15 @@ from plan_clusters import NODES, A, B, U, V, W, hold, make, spec_of
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import Preference
-from synod.model.command import Command, Desired, DrainNode, Ending, Wish
-from synod.model.image import decode_state, encode_state
-from synod.model.room import Spread, Use, capacity
+from synod.model.commands import Command, Desired, DrainNode, Ending, Wish
+from synod.model.placement import Spread, Use, capacity
 from synod.model.rows import Failure
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.planner.board import NATIVE, Board
-from synod.planner.plan import concerned, plan
-from synod.planner.rehearsal import proofs, say, settle
+from synod.planner.units.placer import NATIVE, Board
+from synod.planner.units.plan import concerned, plan
+from synod.planner.whatif.dry_run import proofs, say, settle
 
 STEPS_MAX = 200
 SPREADS = ((), (), (Spread(attribute="zone"),), (Spread(attribute="name", most=1),))

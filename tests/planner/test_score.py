@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.score: what speaks for a node and against it, summed up."""
+"""synod.planner.units.score: what speaks for a node and against it, summed up."""
 
 from functools import reduce
 
@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from synod.base.ids import UnitName
 from synod.model.attributes import INFINITY
 from synod.planner.core.scores import add
-from synod.planner.score import Reason, Score
+from synod.planner.units.score import Reason, Score
 
 points = st.integers(-INFINITY, INFINITY) | st.sampled_from([INFINITY, -INFINITY, 0])
 

@@ -9,35 +9,35 @@ from scenario import MSEC, SEC, Order, behave, cluster, on, row, spec, systemctl
 
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.barriers import Barriers
-from synod.engine.boot import BootWishes
-from synod.engine.desk import Desk
-from synod.engine.events import DevicesLoaded
-from synod.engine.exports import Exports
-from synod.engine.fencing import Fencing
-from synod.engine.guard import Guard
-from synod.engine.holds import Holds
-from synod.engine.keeper import Keeper
-from synod.engine.lease import Lease, LeaseTiming
-from synod.engine.messages import LeaseReply
-from synod.engine.mirrors import Mirrors
-from synod.engine.readiness import Readiness
-from synod.engine.requests import Drain, StartUnits, StopUnits
-from synod.engine.turns import Turns
-from synod.engine.verdict import Judge
-from synod.engine.vigil import Vigil
-from synod.ledger.effects import Persist
-from synod.ledger.replication import Replication
-from synod.model.command import Desired, NodeState, Plan, Proof, Wish
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.mirrors import Mirrors
+from synod.engine.dependencies.publisher import Exports
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.start_check import Judge
+from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.fencing.fence import Fencing
+from synod.engine.fencing.lease import Lease, LeaseTiming
+from synod.engine.fencing.watchdog import Guard
+from synod.engine.jobs.desired_state import BootWishes
+from synod.engine.jobs.stop import Holds
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.messages import LeaseReply
+from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
+from synod.engine.units.exclusive import Keeper
+from synod.engine.units.gates import Turns
+from synod.log.protocol.effects import Persist
+from synod.log.raft.replication import Replication
+from synod.model.commands import Desired, NodeState, Plan, Proof, Wish
+from synod.model.placement import Share
 from synod.model.rows import Grant, NodeRow
-from synod.model.shares import Share
 from synod.model.state import Change, ClusterState
-from synod.model.unit import LocalUnit, hold_of
-from synod.sim.aftermath import unrest
-from synod.sim.disk import Answer, Disk, Saved
-from synod.sim.machine import Machine
-from synod.sim.storms import make_storm, play
-from synod.sim.violation import StuckError, ViolationError
+from synod.model.unit_state import LocalUnit, hold_of
+from synod.sim.convergence import unrest
+from synod.sim.core.violation import StuckError, ViolationError
+from synod.sim.fuzz import make_storm, play
+from synod.sim.machine.disk import Answer, Disk, Saved
+from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 Patch = pytest.MonkeyPatch

@@ -10,10 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from synod.sim import linearizability
-from synod.sim.history import Call, Operation, Recorder, Value, read, write
-from synod.sim.linearizability import UndecidedError, check
-from synod.sim.registers import specify
+from synod.sim.core import linearizability
+from synod.sim.core.history import Call, Operation, Recorder, Value, read, specify, write
+from synod.sim.core.linearizability import UndecidedError, check
 
 HISTORIES = sorted(Path(__file__).parent.glob("histories/*.jsonl"))
 

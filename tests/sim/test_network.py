@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.sim.network and synod.sim.disk: what is lost, and what is not."""
+"""synod.sim.machine.network and synod.sim.machine.disk: what is lost, and what is not."""
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Entry, HardState
-from synod.sim.clock import Clock, Dice
-from synod.sim.disk import Disk
-from synod.sim.network import HEARTBEAT_TIMEOUT_USEC, Network
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Entry, HardState
+from synod.sim.core.clock import Clock, Dice
+from synod.sim.machine.disk import Disk
+from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 
 A, B = NodeName("a"), NodeName("b")
 SEC = USEC_PER_SEC

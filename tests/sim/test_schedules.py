@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.engine.holds import Holds
-from synod.ledger.requests import EffectiveRequests
-from synod.sim import storms
-from synod.sim.log import storms as log
-from synod.sim.schedules import choose, endure, name_storm, parse_numbers
+from synod.engine.jobs.stop import Holds
+from synod.log.protocol.dedup import EffectiveRequests
+from synod.sim import fuzz
+from synod.sim.core.schedules import choose, endure, name_storm, parse_numbers
+from synod.sim.log import fuzz as log
 
 
 @given(st.sets(st.integers(0, 200)))
@@ -52,13 +52,13 @@ def test_a_storm_over_broken_machines_is_cut_short(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(Holds, "_is_ours", lambda self, unit: False)
     seed = next(seed for seed in range(40) if fails(seed))
     with pytest.raises(AssertionError, match=r"^wish: nobody") as short:
-        endure(storms.make_storm, storms.play, seed, tries=20)
-    assert len(numbers_in(short, "synod.sim")) < len(storms.make_storm(seed).deeds) / 2
+        endure(fuzz.make_storm, fuzz.play, seed, tries=20)
+    assert len(numbers_in(short, "synod.sim")) < len(fuzz.make_storm(seed).deeds) / 2
 
 
 def fails(seed: int) -> bool:
     try:
-        storms.play(storms.make_storm(seed))
+        fuzz.play(fuzz.make_storm(seed))
     except AssertionError as error:
         return str(error).startswith("wish: nobody")
     return False

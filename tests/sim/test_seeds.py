@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from synod.sim.storms import make_storm, play
+from synod.sim.fuzz import make_storm, play
 
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))

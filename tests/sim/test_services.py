@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.sim.services against what plain systemd was measured to do, and against the man pages."""
+"""synod.sim.machine.pid1 against what plain systemd was measured to do, and against the man pages."""
 
 import pytest
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.sim.clock import Clock
-from synod.sim.definitions import Behaviour, UnitFile, UnitFiles
-from synod.sim.services import ServiceManager
-from synod.sim.surroundings import Waiter
+from synod.sim.core.clock import Clock
+from synod.sim.machine.pid1 import ServiceManager
+from synod.sim.machine.pid1_state import Waiter
+from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles
 
 MSEC, SEC = USEC_PER_MSEC, USEC_PER_SEC
 DB, WEB, APP = UnitName("db.service"), UnitName("web.service"), UnitName("app.service")

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.sim.shrinking import shrink
+from synod.sim.core.shrinking import shrink
 
 
 @given(st.integers(0, 60), st.sets(st.integers(0, 59), max_size=5))

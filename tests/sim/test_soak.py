@@ -13,8 +13,8 @@ import pytest
 
 import soak as tool
 from soak import CHUNK, Played, Progress, chunks, follow, is_same, judge, play_chunk
-from synod.sim import linearizability
-from synod.sim.log import storms
+from synod.sim.core import linearizability
+from synod.sim.log import fuzz
 
 TOOL = Path(__file__).parents[2] / "tools/soak.py"
 
@@ -68,7 +68,7 @@ def test_what_nobody_can_judge_ends_nothing_and_is_said_in_the_end() -> None:
 
 def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     # Without the log's own order each answer asks for a search, which may not begin.
-    monkeypatch.setattr(storms, "_order_by_log", lambda _: ())
+    monkeypatch.setattr(fuzz, "_order_by_log", lambda _: ())
     monkeypatch.setattr(linearizability, "CONFIGURATIONS_MAX", 0)
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (2, None)

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from hypothesis import strategies as st
 
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Durable, Entry, HardState, ReqId
-from synod.ledger.membership import Configuration
-from synod.store.frames import Identity
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Durable, Entry, HardState, ReqId
+from synod.log.protocol.membership import Configuration
+from synod.log.wal.frames import Identity
 
 MINE = Identity(cluster="testbed", node=NodeName("n1"))
 NAMES = [NodeName(name) for name in ("n1", "n2", "n3", "a-long-host-name")]

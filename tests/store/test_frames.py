@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 from store_samples import MINE, write, writes
 
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.effects import Persist
-from synod.store.frames import (
+from synod.log.protocol.effects import Persist
+from synod.log.wal.frames import (
     BEGINNING,
     FRAME_HEADER_BYTES,
     FormatError,

@@ -8,13 +8,13 @@ from store_samples import MINE, NAMES, write
 
 from synod.base.errors import StorageError
 from synod.base.ids import Index, Term
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Entry, HardState
-from synod.ledger.membership import Configuration
-from synod.store.frames import HEADER_BYTES_MAX
-from synod.store.inspect import check, dump, look_back
-from synod.store.replay import read_log
-from synod.store.wal import Wal, create
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Entry, HardState
+from synod.log.protocol.membership import Configuration
+from synod.log.wal.frames import HEADER_BYTES_MAX
+from synod.log.wal.inspect import check, dump, look_back
+from synod.log.wal.replay import read_log
+from synod.log.wal.wal import Wal, create
 
 
 @pytest.fixture

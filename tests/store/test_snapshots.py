@@ -11,13 +11,13 @@ from store_samples import MINE, NAMES, write
 
 from synod.base.errors import LostError, StorageError
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Durable, HardState
-from synod.ledger.membership import Configuration
-from synod.ledger.snapshot import Heard, Snapshot
-from synod.store import snapshots
-from synod.store.frames import Identity
-from synod.store.wal import Wal, create
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Durable, HardState
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Heard, Snapshot
+from synod.log.wal import snapshots
+from synod.log.wal.frames import Identity
+from synod.log.wal.wal import Wal, create
 
 ITEMS = [write(1), write(2), write(3), write(4, term=2), write(5, term=2)]
 

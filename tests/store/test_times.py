@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.store.times: which entries were there at a time, and what nobody knows."""
+"""synod.log.wal.times: which entries were there at a time, and what nobody knows."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from store_samples import write
 
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import Index
-from synod.store.times import entry_at, forget, moment_of, note, times_of
+from synod.log.wal.times import entry_at, forget, moment_of, note, times_of
 
 END = Index(6)
 

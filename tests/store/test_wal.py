@@ -14,10 +14,10 @@ from store_samples import MINE, meaning, write, writes
 
 from synod.base.errors import LostError, StorageError
 from synod.base.ids import NodeName
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Durable
-from synod.store.frames import BODY_BYTES_MAX, Identity, encode_frame, encode_header, encode_writes
-from synod.store.wal import Recovered, Wal, create
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Durable
+from synod.log.wal.frames import BODY_BYTES_MAX, Identity, encode_frame, encode_header, encode_writes
+from synod.log.wal.wal import Recovered, Wal, create
 
 HERE = str(Path(__file__).parent)
 SOURCE = next(entry for entry in sys.path if entry.endswith("src"))
@@ -261,7 +261,7 @@ FILL = textwrap.dedent("""
     sys.path[:0] = sys.argv[2:]
     from store_samples import MINE, write
     from synod.base.errors import LostError, StorageError
-    from synod.store.wal import Wal, create
+    from synod.log.wal.wal import Wal, create
     path = Path(sys.argv[1], "log")
     create(path, MINE)
     wal, _ = Wal.open(path, MINE)

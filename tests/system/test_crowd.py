@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
 from synod.lab.cluster import Lab
-from synod.systemd.jobs import JOBS_OUTSTANDING_MAX
 
 from .conftest import LABS, NODES, Cluster, deb, join_all
 

@@ -19,7 +19,7 @@ FROZEN_SEC = 10
 LEASE_SEC = 5
 """LeaseSec=, at whose end nothing of the node may run any more."""
 FEED = """import sys
-from synod.systemd.keepalive import send_watchdog
+from synod.host.notify import send_watchdog
 assert send_watchdog("/run/systemd/notify", int(sys.argv[1]), 3_000_000)
 """
 

@@ -6,7 +6,7 @@ from base64 import b64decode
 import pytest
 
 from synod.base.ids import UnitName
-from synod.model.image import decode_state
+from synod.model.snapshot import decode_state
 
 from .conftest import STARTED, STOPPED, Cluster
 

@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.systemd.bus import PROPERTIES, Bus
-from synod.systemd.manager import Manager
-from synod.systemd.names import JOB, MANAGER, NAME, PATH, UNIT
-from synod.systemd.shim import Connection, Message, MessageType, Variant
-from synod.systemd.unitstate import unit_path
+from synod.host.systemd.bus import PROPERTIES, Bus
+from synod.host.systemd.manager import Manager
+from synod.host.systemd.names import JOB, MANAGER, NAME, PATH, UNIT
+from synod.host.systemd.shim import Connection, Message, MessageType, Variant
+from synod.host.systemd.unitstate import unit_path
 
 TEST_SECONDS_MAX = 60
 

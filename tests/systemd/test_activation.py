@@ -5,8 +5,8 @@ import asyncio
 
 import pytest
 
-from synod.systemd.activation import Activation
-from synod.systemd.shim import Connection, Message, MessageType
+from synod.host.systemd.activation import Activation
+from synod.host.systemd.shim import Connection, Message, MessageType
 
 NAME = "org.example.Called"
 

@@ -7,7 +7,7 @@ import pytest
 
 from synod.base.errors import IndefiniteError, NoSuchObjectError, NotPermittedError, TimedOutError
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.systemd.bus import (
+from synod.host.systemd.bus import (
     CALLS_IN_FLIGHT_MAX,
     Bus,
     CallError,
@@ -16,7 +16,7 @@ from synod.systemd.bus import (
     OverloadedError,
     Signal,
 )
-from synod.systemd.names import MANAGER, NAME, PATH
+from synod.host.systemd.names import MANAGER, NAME, PATH
 
 
 class Counter:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from synod.base.errors import IndefiniteError
-from synod.systemd.cgroup import CGROUP_ROOT, is_populated
+from synod.host.systemd.cgroup import CGROUP_ROOT, is_populated
 
 GROUP = "/system.slice/db.service"
 

@@ -33,7 +33,7 @@ def test_bus_and_manager_work_on_dbus_next():
 
 
 def test_the_variable_selects_the_library():
-    code = "import synod.systemd.shim as shim; print(shim.Message.__module__)"
+    code = "import synod.host.systemd.shim as shim; print(shim.Message.__module__)"
     for value, module in (("next", "dbus_next"), ("", "dbus_fast")):
         environment = {
             **os.environ,

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.systemd.durations: what PID 1 remembers, and what it allows."""
+"""synod.host.systemd.durations: what PID 1 remembers, and what it allows."""
 
 import pytest
 
 from synod.base.usec import Usec
-from synod.planner.downtime import Span
-from synod.systemd.durations import durations
+from synod.host.systemd.durations import durations
+from synod.planner.whatif.downtime import Span
 
 COMMAND = ("/bin/true", ["/bin/true"], False, 0, 0, 0, 0, 0, 0, 0)
 SERVICE = {

@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.errors import StorageError
-from synod.model.command import Ending, Release
-from synod.model.memo import Memo
-from synod.systemd.gatefiles import SAMPLE_MAX, GateFiles, Grant
-from synod.systemd.paths import Paths
+from synod.host.paths import Paths
+from synod.host.runtime_files import SAMPLE_MAX, GateFiles, Grant
+from synod.model.commands import Ending, Release
+from synod.model.saved_state import Memo
 
 
 @pytest.fixture

@@ -2,8 +2,8 @@
 import pytest
 
 from synod.base.errors import StorageError
-from synod.systemd.generated import BACKSTOP, DROP_IN, BackstopChange, Check, Generated
-from synod.systemd.paths import Paths
+from synod.host.generated import BACKSTOP, DROP_IN, BackstopChange, Check, Generated
+from synod.host.paths import Paths
 
 QUIET = Check(has_run=True, restored=(), ungated=(), needs_reload=False)
 

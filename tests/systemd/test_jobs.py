@@ -4,7 +4,7 @@ import asyncio
 import pytest
 
 from synod.base.errors import IndefiniteError
-from synod.systemd.jobs import JobResult, Jobs
+from synod.host.systemd.jobs import JobResult, Jobs
 
 
 def result(number, outcome="done"):

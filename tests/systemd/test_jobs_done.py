@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import UnitName
-from synod.systemd.unitstate import UnitState, brief_state
-from synod.systemd.watches import Watches
+from synod.host.systemd.unitstate import UnitState, brief_state
+from synod.host.systemd.watches import Watches
 
 DB = UnitName("db.service")
 

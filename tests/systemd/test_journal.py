@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.messages import MessageId
-from synod.systemd.journal import Journal, JournalHandler, Priority, encode
+from synod.host.journal import Journal, JournalHandler, Priority, encode
 
 
 def decode(data):

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from synod.systemd.bus import Bus, CallError
-from synod.systemd.logind import MANAGER, NAME, PATH, Inhibitor, Logind
-from synod.systemd.shim import Connection, Message, MessageType
+from synod.host.systemd.bus import Bus, CallError
+from synod.host.systemd.logind import MANAGER, NAME, PATH, Inhibitor, Logind
+from synod.host.systemd.shim import Connection, Message, MessageType
 
 
 class FakeLogind:

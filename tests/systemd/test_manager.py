@@ -5,10 +5,10 @@ import pytest
 
 from synod.base.errors import IndefiniteError, TimedOutError
 from synod.base.usec import Usec
-from synod.systemd.bus import CallError, NoSuchUnitError, NotConnectedError
-from synod.systemd.jobs import JOBS_OUTSTANDING_MAX
-from synod.systemd.names import MANAGER, PATH
-from synod.systemd.shim import Connection, Message, MessageType, Variant
+from synod.host.systemd.bus import CallError, NoSuchUnitError, NotConnectedError
+from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
+from synod.host.systemd.names import MANAGER, PATH
+from synod.host.systemd.shim import Connection, Message, MessageType, Variant
 
 
 def states(recorder, unit):

@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from synod.base.usec import Usec
-from synod.systemd.notify import Notifier
+from synod.host.notify import Notifier
 
 
 @pytest.fixture(params=["path", "abstract"])

@@ -7,14 +7,14 @@ from itertools import groupby
 import pytest
 
 from synod.base.errors import TimedOutError
-from synod.systemd import pace
-from synod.systemd.pace import BURST, Pace
+from synod.host.systemd import rate_limit
+from synod.host.systemd.rate_limit import BURST, Pace
 
 
 @pytest.fixture(autouse=True)
 def _long_rest(monkeypatch):
     """A busy machine must not pass for a rest between two calls."""
-    monkeypatch.setattr(pace, "REST_SEC", 0.3)
+    monkeypatch.setattr(rate_limit, "REST_SEC", 0.3)
 
 
 async def admit(count, *, is_answered=True):
@@ -47,7 +47,7 @@ async def test_after_a_rest_of_their_own_they_wait_for_nothing():
     for _ in range(2):
         for _ in range(BURST):
             await one.admit()
-        await asyncio.sleep(pace.REST_SEC * 1.1)
+        await asyncio.sleep(rate_limit.REST_SEC * 1.1)
 
 
 async def test_no_job_is_enqueued_before_its_turn(manager, systemd, monkeypatch):

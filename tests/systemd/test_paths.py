@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 from pathlib import Path
 
-from synod.systemd.paths import Paths
+from synod.host.paths import Paths
 
 
 def names(paths):

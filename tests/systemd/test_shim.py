@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import synod
-from synod.systemd.shim import Connection, Message, Variant, plain
+from synod.host.systemd.shim import Connection, Message, Variant, plain
 
 
 def test_only_the_shim_imports_a_library():

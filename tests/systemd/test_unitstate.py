@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.systemd.shim import Variant
-from synod.systemd.unitstate import UNIT_PATH_PREFIX, brief_state, job_of, unit_path, unit_state
+from synod.host.systemd.shim import Variant
+from synod.host.systemd.unitstate import UNIT_PATH_PREFIX, brief_state, job_of, unit_path, unit_state
 
 
 def unescape(path):

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.systemd.virtualization import virtualization
+from synod.host.virtualization import virtualization
 
 
 @pytest.mark.parametrize(

@@ -4,9 +4,9 @@ import asyncio
 import pytest
 
 from synod.base.errors import TimedOutError
-from synod.systemd.bus import CallError, NotConnectedError
-from synod.systemd.unitstate import brief_state, unit_path
-from synod.systemd.watches import Watches
+from synod.host.systemd.bus import CallError, NotConnectedError
+from synod.host.systemd.unitstate import brief_state, unit_path
+from synod.host.systemd.watches import Watches
 
 
 class Host:

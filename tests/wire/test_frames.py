@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError, TooLargeError
-from synod.wire.frames import Frame, FrameDecoder, encode_frame
+from synod.net.frames import Frame, FrameDecoder, encode_frame
 
 frames = st.lists(st.builds(Frame, st.integers(0, 255), st.binary(max_size=40)), max_size=8)
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import NodeName
+from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.gossip.messages import (
     COMPOUND_OVERHEAD_BYTES,
     Ack,
@@ -27,7 +28,6 @@ from synod.gossip.messages import (
     is_sensible,
 )
 from synod.gossip.timing import BUCKETS, COMPOUND_BYTES_MAX, COUNT_MAX, MESSAGES_MAX
-from synod.wire.gossip import decode_gossip, encode_gossip
 
 names = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", fullmatch=True).map(NodeName)
 counts = st.integers(0, 300) | st.integers(0, COUNT_MAX - 1)

@@ -6,15 +6,7 @@ import pytest
 
 from synod.base.codec import MalformedError, TooLargeError
 from synod.base.ids import NodeName
-from synod.wire.join import (
-    MEMBER_CODEC,
-    NODE_CODEC,
-    Greeting,
-    JoinRefusal,
-    JoinReply,
-    JoinRequest,
-    Member,
-)
+from synod.net.join import MEMBER_CODEC, NODE_CODEC, Greeting, JoinRefusal, JoinReply, JoinRequest, Member
 
 REQUEST = JoinRequest(token_id="i", secret="hush", node=NodeName("n"), request_pem=b"c", address="", port=7)
 MEMBER = Member(name=NodeName("m"), address="::1", port=7, role="voter", certificate_fingerprint="f")

@@ -15,12 +15,12 @@ import uvloop
 from bench_log import orders
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
-from synod.log.embedded import Peer, RaftPerformer, open_log
-from synod.log.writer import create_log
+from synod.log.runtime.embedded import Peer, RaftPerformer, open_log
+from synod.log.runtime.writer import create_log
+from synod.log.wal.frames import Identity
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
 from synod.net.streams import PeerAddress
-from synod.store.frames import Identity
 
 PORT: Final = 8470
 CLUSTER: Final = "bench"

@@ -15,10 +15,10 @@ from faults_log.histories import Pen
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.ledger.effects import Committed, Install
-from synod.ledger.entries import ReqId
-from synod.log.ordered import Entry, OrderedLog
-from synod.sim.history import Call, Value
+from synod.log.protocol.effects import Committed, Install
+from synod.log.protocol.entries import ReqId
+from synod.log.runtime.ordered import Entry, OrderedLog
+from synod.sim.core.history import Call, Value
 from synod.sim.log.clients import Registers, encode
 
 KEYS: Final = 6

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from bench_log import etcd_proposer
 from faults_log.member import Addresses, main
-from synod.log.driver import Driver
-from synod.log.etcd import EtcdPerformer, open_log
-from synod.net.gateway import Endpoint
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.etcd import EtcdPerformer, open_log
+from synod.log.runtime.etcd_gateway import Endpoint
 from synod.net.keys import TlsIdentity
 
 _PREFIX = "/faults"

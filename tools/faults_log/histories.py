@@ -11,11 +11,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from synod.log.clock import now
-from synod.sim import history
-from synod.sim.history import Call, Operation, Value
-from synod.sim.linearizability import UndecidedError, check
-from synod.sim.registers import specify
+from synod.log.runtime.clock import now
+from synod.sim.core import history
+from synod.sim.core.history import Call, Operation, Value, specify
+from synod.sim.core.linearizability import UndecidedError, check
 
 
 class Pen:

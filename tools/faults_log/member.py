@@ -16,14 +16,14 @@ from faults_log.clients import Clients, Copy
 from faults_log.histories import Pen
 from synod.base.errors import NotQuorateError
 from synod.base.ids import NodeName
-from synod.log.driver import Driver
-from synod.log.embedded import Peer, RaftPerformer, open_log
-from synod.log.writer import create_log
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.embedded import Peer, RaftPerformer, open_log
+from synod.log.runtime.writer import create_log
+from synod.log.wal.frames import Identity
+from synod.log.wal.wal import FILE
 from synod.net.authority import fingerprint
 from synod.net.keys import TlsIdentity, load_identity
 from synod.net.streams import PeerAddress
-from synod.store.frames import Identity
-from synod.store.wal import FILE
 
 PORT: Final = 8470
 CLUSTER: Final = "faults"

@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 
-from synod.sim.history import Operation
+from synod.sim.core.history import Operation
 from witness import silence
 
 

@@ -11,7 +11,7 @@ from faults_log.histories import dump, faults
 from faults_log.kinds import KINDS, Kind, others
 from faults_log.record import Run, stillness
 from faults_log.stage import Stage
-from synod.log.clock import now
+from synod.log.runtime.clock import now
 
 _BEFORE_SEC: Final = 0.7
 _AFTER_SEC: Final = 0.5

@@ -23,7 +23,7 @@ from faults_log.histories import Sum, collect
 from synod.base.errors import TimedOutError
 from synod.lab import remains
 from synod.lab.process import wait_until
-from synod.sim.history import Operation
+from synod.sim.core.history import Operation
 
 _LABS: Final = "fl"
 _NOTICED_SEC: Final = 10.0

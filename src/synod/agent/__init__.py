@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The daemon: one asyncio loop around engine.Node."""
+"""synodd: one asyncio loop around engine.node.Node. Start reading at daemon.py."""

@@ -4,7 +4,7 @@
 import gc
 from typing import Final
 
-from synod.agent.autogroup import share_nice_value
+from synod.agent.priority import share_nice_value
 
 IMPORTS_NICE: Final = -8
 """Six times the share of a service. They compute for half a second: with more, services stand still."""

@@ -10,20 +10,24 @@ import os
 import sys
 from typing import Final, NoReturn
 
-from synod.agent.advice import FOUNDER_NOTE, UNHEARD_NOTE, note_of_join
-from synod.agent.answers import Answers
-from synod.agent.bystander import Bystander
-from synod.agent.clock import boot_id
-from synod.agent.control import Client, ControlServer, Json
-from synod.agent.enrolment import ask_in, found
-from synod.agent.jobs import JobRunner
-from synod.agent.logs import PLACES, contradiction, open_log
-from synod.agent.member import RunningMember, as_error
-from synod.agent.membership import Membership, MembershipFiles
-from synod.agent.migration import Migration
-from synod.agent.reloads import Reloads
-from synod.agent.routes import own_address
-from synod.agent.surroundings import Surroundings, host_name
+from synod.agent.api.handlers import Answers
+from synod.agent.local.clock import boot_id
+from synod.agent.local.control_socket import Client, ControlServer, Json
+from synod.agent.local.jobs import JobRunner
+from synod.agent.local.unit_monitor import Reloads, Surroundings, host_name
+from synod.agent.member.degraded import Bystander
+from synod.agent.member.enrollment import (
+    FOUNDER_NOTE,
+    UNHEARD_NOTE,
+    ask_in,
+    found,
+    note_of_join,
+    own_address,
+)
+from synod.agent.member.log_backend import PLACES, contradiction, open_log
+from synod.agent.member.log_migration import Migration
+from synod.agent.member.membership import Membership, MembershipFiles
+from synod.agent.member.runtime import RunningMember, as_error
 from synod.base.errors import (
     LostError,
     NotConfiguredError,
@@ -36,19 +40,19 @@ from synod.base.ids import NodeName, UnitName, is_node_name
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import Settings
-from synod.engine.events import BootOver, Event
-from synod.engine.requests import FoundCluster, KeepToken
-from synod.model.unit import DRAIN
+from synod.engine.protocol.events import BootOver, Event
+from synod.engine.protocol.requests import FoundCluster, KeepToken
+from synod.host.generated import Generated
+from synod.host.journal import Journal, Priority
+from synod.host.notify import Notifier
+from synod.host.paths import Paths
+from synod.host.runtime_files import GateFiles
+from synod.host.systemd.bus import Bus
+from synod.log.wal.replay import CURE
+from synod.model.unit_state import DRAIN
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
 from synod.net.tokens import hash_secret, new_token, parse_token
-from synod.store.replay import CURE
-from synod.systemd.bus import Bus
-from synod.systemd.gatefiles import GateFiles
-from synod.systemd.generated import Generated
-from synod.systemd.journal import Journal, Priority
-from synod.systemd.notify import Notifier
-from synod.systemd.paths import Paths
 
 PORT_DEFAULT: Final = 8470
 """What a join command need not say."""

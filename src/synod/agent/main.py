@@ -11,9 +11,9 @@ from synod.agent.daemon import Daemon
 from synod.base.errors import StorageError, SynodError
 from synod.base.exits import ExitStatus
 from synod.config.settings import load_settings
-from synod.systemd.journal import Journal, JournalHandler, Priority
-from synod.systemd.notify import Notifier
-from synod.systemd.paths import Paths
+from synod.host.journal import Journal, JournalHandler, Priority
+from synod.host.notify import Notifier
+from synod.host.paths import Paths
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _SWITCH_SEC = 0.0005

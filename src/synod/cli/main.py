@@ -17,42 +17,42 @@ from click.shell_completion import CompletionItem
 from synod import __version__
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
-from synod.cli import cluster, unit
-from synod.cli.client import AgentError
-from synod.cli.options import SETTINGS, data_options, talk_options
-from synod.cli.output import error as print_error
-from synod.cli.output import finish
+from synod.cli.common.client import AgentError
+from synod.cli.common.options import SETTINGS, data_options, talk_options
+from synod.cli.common.output import error as print_error
+from synod.cli.common.output import finish
+from synod.cli.verbs import cluster, unit
 
 PROGRAM: Final = "synodctl"
 INTERRUPTED: Final = 128 + signal.SIGINT
 
 LATER: Final[Mapping[str, tuple[str, str]]] = {
     "why": (
-        "synod.cli.why:why",
+        "synod.cli.verbs.why:why",
         "Explain why a unit runs where it does, or what keeps it from running, node by node.",
     ),
     "plan": (
-        "synod.cli.plan:plan",
+        "synod.cli.verbs.plan:plan",
         "Say what changed unit files would start, stop or move, without changing anything.",
     ),
     "apply": (
-        "synod.cli.apply:apply",
+        "synod.cli.verbs.apply:apply",
         "Install unit files on this node, if nothing has changed since they were planned.",
     ),
     "ticket": (
-        "synod.cli.ticket:ticket",
+        "synod.cli.verbs.ticket:ticket",
         "Grant or revoke what units with Ticket= need.",
     ),
     "set-property": (
-        "synod.cli.property:set_property",
+        "synod.cli.verbs.property:set_property",
         "Set a property of the whole cluster, such as Strategy=balanced.",
     ),
-    "list-tickets": ("synod.cli.ticket:list_tickets", "List the tickets, and which units need them."),
-    "verify": ("synod.cli.verify:verify", "Check annotations without asking the agent."),
-    "cat-config": ("synod.cli.settings:cat_config", "Print the settings of this node and their origin."),
-    "log": ("synod.cli.log:log", "Look at the log in which the cluster's decisions are, or move it."),
-    "import": ("synod.cli.imports:take_over", "Take over the configuration of another cluster manager."),
-    "lab": ("synod.cli.lab:lab", "Throw-away clusters of real systemd nodes on this machine."),
+    "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
+    "verify": ("synod.cli.verbs.verify:verify", "Check annotations without asking the agent."),
+    "cat-config": ("synod.cli.verbs.settings:cat_config", "Print the settings of this node and their origin."),
+    "log": ("synod.cli.verbs.log:log", "Look at the log in which the cluster's decisions are, or move it."),
+    "import": ("synod.cli.verbs.imports:take_over", "Take over the configuration of another cluster manager."),
+    "lab": ("synod.cli.verbs.lab:lab", "Throw-away clusters of real systemd nodes on this machine."),
 }
 """Verb -> (where it is, its line in --help)."""
 

@@ -33,9 +33,7 @@ from synod.config.specifiers import Host, expand, split_name
 from synod.config.terms import parse_share, split_share, ticket_problem
 from synod.config.values import parse_boolean, words
 from synod.model.attributes import Preference
-from synod.model.company import Company
-from synod.model.room import Spread, Use
-from synod.model.shares import Share
+from synod.model.placement import Company, Share, Spread, Use
 from synod.model.spec import NAMES_MAX, UnitSpec
 
 SECTION: Final = "X-Synod"

@@ -28,8 +28,7 @@ from synod.config.terms import (
 )
 from synod.config.values import parse_timeout
 from synod.model.attributes import Condition, Preference
-from synod.model.company import Company
-from synod.model.room import Spread, Use
+from synod.model.placement import Company, Spread, Use
 
 LIST_KEYS: Final[dict[str, str]] = {
     "After": "after", "Before": "before", "Requires": "requires", "Wants": "wants", "BindsTo": "binds_to",

@@ -23,7 +23,7 @@ from synod.config.values import (
     parse_urls,
     words,
 )
-from synod.ledger.timing import Timing
+from synod.log.protocol.timing import Timing
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT, FAILURE_EXPIRE_DEFAULT
 

@@ -11,9 +11,7 @@ from typing import Final
 from synod.base.ids import UnitName, is_node_name, is_ticket_name
 from synod.config.values import parse_boolean, parse_timeout
 from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
-from synod.model.company import Company
-from synod.model.room import AMOUNT_MAX, MOST_MAX, Spread, Use
-from synod.model.shares import Share
+from synod.model.placement import AMOUNT_MAX, MOST_MAX, Company, Share, Spread, Use
 from synod.model.spec import FAILURE_LIMIT_MAX, INSTANCES_MAX, Reaction
 
 _SHOWN_MAX: Final = 80

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The whole node as one pure state machine."""
+"""One node as a pure state machine. Start reading at node.py."""

@@ -17,28 +17,26 @@ from typing import Final, assert_never
 from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec, sooner
-from synod.engine import events
-from synod.engine.compaction import GROWTH_BYTES_MIN, Compaction
-from synod.engine.desk import Desk
-from synod.engine.effects import Effect, LogClosed
-from synod.engine.hearsay import Hearsay
-from synod.engine.lease import Lease, LeaseTiming
-from synod.engine.logside import LogSide
-from synod.engine.messages import LeaseReply
-from synod.engine.parts import Parts
-from synod.engine.readiness import Readiness
-from synod.engine.switchboard import Switchboard
-from synod.engine.verdict import Judge
-from synod.ledger import events as log_events
-from synod.ledger.core import LogCore
-from synod.ledger.effects import Committed, Install
-from synod.ledger.events import Answered
-from synod.model.command import CloseLog, NodeState, NoOp, Observe, Plan, Release, Wish
-from synod.model.image import decode_state, encode_state
-from synod.model.memo import Memo
-from synod.model.payload import decode_command
+from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction, LogSide
+from synod.engine.cluster.suspicion import Hearsay
+from synod.engine.components import Parts
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.start_check import Judge
+from synod.engine.fencing.lease import Lease, LeaseTiming
+from synod.engine.peer_router import Switchboard
+from synod.engine.protocol import events
+from synod.engine.protocol.effects import Effect, LogClosed
+from synod.engine.protocol.messages import LeaseReply
+from synod.log.protocol import events as log_events
+from synod.log.protocol.effects import Committed, Install
+from synod.log.protocol.events import Answered
+from synod.log.protocol.interface import LogCore
+from synod.model.commands import CloseLog, NodeState, NoOp, Observe, Plan, Release, Wish, decode_command
+from synod.model.saved_state import Memo
+from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
-from synod.model.unit import LocalUnit, hold_of, subject_of
+from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""

@@ -16,10 +16,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.model.command import Desired, NodeState, RoleWish, SpecReport
+from synod.model.commands import Desired, NodeState, RoleWish, SpecReport
 from synod.model.rows import NodeRow, Row
-from synod.model.specs import Edges, SpecBook
-from synod.model.unit import DOWN_STATES
+from synod.model.spec_index import Edges, SpecBook
+from synod.model.unit_state import DOWN_STATES
 
 Nodes = Mapping[NodeName, NodeRow]
 UNHEARD: Final = "unknown"

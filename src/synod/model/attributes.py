@@ -3,9 +3,15 @@
 
 Decides when a condition holds and what a score is; refuses to know nodes, and how files write either.
 Scores are integers within +-1000000, of which the ends mean "always" and "never", as in Pacemaker.
+
+Properties of the whole cluster: what administrators choose for all units together.
+
+Decides which there are and what they take. The log keeps whatever was said of them: nodes of different
+versions have to make the same of an entry, and so each looks only when it makes use of a property.
 """
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from enum import StrEnum
@@ -28,6 +34,13 @@ ATTRIBUTES_MAX: Final = 256
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,62}")
 _VALUE = re.compile(r"[A-Za-z0-9_.:/+@~-]{1,128}")
 _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,9})?")
+STRATEGY: Final = "Strategy"
+"""How units are distributed over nodes that would all do; the words are Pacemaker's."""
+
+PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
+    STRATEGY: ("utilization", "minimal", "balanced", "default"),
+}
+"""Name -> what it can be; the first is what it is as long as nobody says otherwise."""
 
 
 class Operator(StrEnum):
@@ -180,3 +193,17 @@ def _check(attribute: str, value: str) -> None:
         raise ValueError(f"'{attribute[:80]}' is not the name of an attribute")
     if not is_attribute_value(value):
         raise ValueError(f"'{value[:80]}' is not the value of an attribute")
+
+
+def value_of(said: Mapping[str, str], name: str) -> str:
+    """Return what a property is, by what was said; a word of a later version counts as none."""
+    words = PROPERTIES[name]
+    return said[name] if said.get(name) in words else words[0]
+
+
+def check_property(name: str, value: str) -> None:
+    """Raise ValueError for a property that there is not, or one that cannot be so; empty means reset."""
+    if name not in PROPERTIES:
+        raise ValueError(f"'{name[:80]}' is no property of a cluster; there is: {', '.join(PROPERTIES)}")
+    if value and value not in PROPERTIES[name]:
+        raise ValueError(f"'{value[:80]}' is nothing for {name}=; write {', '.join(PROPERTIES[name])}")

@@ -2,6 +2,12 @@
 """Grants as the log has them: given and taken back by a plan, void when their node's incarnation is gone.
 
 Decides nothing of its own accord, see the laws of ``state``.
+
+Turns: of units that must not start at the same time (Serialize=) one after the other gets the log's word.
+
+Law 1: a turn belongs to a grant. It ends when its holder says so, and with the grant: then nothing starts.
+Law 2: nobody takes a turn while another unit has one that either of the two has Serialize= of.
+Law 3: the instances of one unit do not wait for each other: one of a quorum is not ready without a second.
 """
 
 from collections.abc import Iterable, Mapping
@@ -9,12 +15,22 @@ from dataclasses import replace
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.command import Desired, Ending, GrantOrder, NodeState, Observation, Observe, Plan, Release
+from synod.model.commands import (
+    Desired,
+    Ending,
+    GrantOrder,
+    NodeState,
+    Observation,
+    Observe,
+    Plan,
+    Release,
+    Turn,
+)
 from synod.model.recovery import went_with
 from synod.model.rows import Grant, NodeRow, Row, barred
-from synod.model.specs import SpecBook
-from synod.model.unit import DOWN_STATES, UP_STATES
-from synod.model.wishes import Wishes
+from synod.model.spec_index import Edges, SpecBook
+from synod.model.transaction import Wishes
+from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 
 def carry_out(rows: Mapping[UnitName, Row], plan: Plan, index: int) -> tuple[UnitName, ...]:
@@ -141,3 +157,35 @@ def _count_deeds(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
         due = (name for name in row.reports if nodes[name].may_be_granted and not barred(spec, nodes[name]))
         if any(not row.deeds[node].was_skipped for node in done) or all(map(row.is_done_on, due)):
             row.done_for = row.revision
+
+
+def turn_holder(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> UnitName | None:
+    """Name a unit that is starting, and with which another one must not start."""
+    others = edges.serialized.get(unit, ())
+    return next((name for name in others if name in rows and has_turn(rows[name])), None)
+
+
+def has_turn(row: Row) -> bool:
+    """Whether a unit may be starting at this moment."""
+    return any(is_turn_of(row, grant) for grant in row.grants.values())
+
+
+def is_turn_of(row: Row, grant: Grant) -> bool:
+    """Whether an instance may be starting; those that one plan has placed have the same epoch."""
+    return row.turns.get(grant.node) == grant.epoch
+
+
+def take_or_end(rows: Mapping[UnitName, Row], edges: Edges, turn: Turn) -> str:
+    """Give a turn, or take it back; return why not."""
+    row = rows.get(turn.unit)
+    grant = row.grant_on(turn.node) if row is not None else None
+    if row is None or grant is None or grant.epoch != turn.epoch:
+        return f"'{turn.node}' does not hold epoch {turn.epoch} of '{turn.unit}'"
+    other = turn_holder(rows, edges, turn.unit)
+    if not turn.is_over and other is not None:
+        return f"'{other}' is starting"
+    staying = (one for one in row.grants.values() if one.node != turn.node and is_turn_of(row, one))
+    row.turns = {one.node: one.epoch for one in staying}
+    if not turn.is_over:
+        row.turns[turn.node] = turn.epoch
+    return ""

@@ -15,10 +15,10 @@ Law 6: with OnNodeShutdown=wait a unit stays down while the node that was shut d
 from collections.abc import Iterable, Mapping
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.command import Ending, ForgetFailures, NodeState, Release, RoleWish
+from synod.model.commands import Ending, ForgetFailures, NodeState, Release, RoleWish
 from synod.model.rows import Failure, Grant, NodeRow, Row, Setback, barred
 from synod.model.spec import Reaction
-from synod.model.specs import SpecBook
+from synod.model.spec_index import SpecBook
 
 
 def note_failure(

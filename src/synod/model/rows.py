@@ -14,9 +14,9 @@ from synod.model.attributes import (
     is_attribute_name,
     is_attribute_value,
 )
-from synod.model.command import Deed, Desired, Ending, GrantOrder, NodeState, RoleWish, SetNode
+from synod.model.commands import Deed, Desired, Ending, GrantOrder, NodeState, RoleWish, SetNode
 from synod.model.spec import Reaction, UnitSpec
-from synod.model.unit import AUTO_RESTART, DOWN_STATES, UP_STATES
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The shortest lease, and the usual one."""

@@ -14,9 +14,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import INFINITY, Condition, Preference, check_score
-from synod.model.company import Company
-from synod.model.room import Spread, Use
-from synod.model.shares import Share
+from synod.model.placement import Company, Share, Spread, Use
 
 DEPENDENCY_TIMEOUT_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 FAILURE_EXPIRE_DEFAULT: Final = Usec(600 * USEC_PER_SEC)

@@ -16,7 +16,7 @@ from hmac import compare_digest
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.command import (
+from synod.model.commands import (
     AddToken,
     AdoptSpec,
     Alarm,
@@ -50,7 +50,7 @@ from synod.model.command import (
     Turn,
     Wish,
 )
-from synod.model.grants import carry_out, give, observe, release, void
+from synod.model.grants import carry_out, give, observe, release, take_or_end, void
 from synod.model.recovery import (
     ask_again,
     forget,
@@ -60,10 +60,9 @@ from synod.model.recovery import (
     pause,
 )
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.specs import Edges, SpecBook
+from synod.model.spec_index import Edges, SpecBook
 from synod.model.tickets import Ticket, note_lacks, take_word
-from synod.model.turns import take_or_end
-from synod.model.wishes import Wishes, is_needed
+from synod.model.transaction import Wishes, is_needed
 
 ALARMS_MAX = 100
 """Alarms kept for status; older ones are in the journal."""

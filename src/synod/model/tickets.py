@@ -11,7 +11,7 @@ from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, replace
 
 from synod.base.ids import UnitName
-from synod.model.command import Desired, SetTicket, TicketVerb
+from synod.model.commands import Desired, SetTicket, TicketVerb
 from synod.model.rows import Row
 
 

@@ -17,6 +17,11 @@ same key. ``authorize`` must answer the same request of the same key as it did t
 
 Not covered: a removed node that sits in between still has its certificate, and a node that is just joining
 cannot ask the ledger. Tokens are therefore short-lived, and spent by their first use.
+
+What a joining node and a member say to each other, once each.
+
+The member greets with the authority's certificate; the node, having compared it with its token, asks; the
+member answers with a certificate or a refusal. All of it inside TLS; net/join.py says why in that order.
 """
 
 import asyncio
@@ -25,30 +30,99 @@ import dataclasses
 import datetime
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base import errors
 from synod.base.codec import Codec, MalformedError
 from synod.base.errors import IndefiniteError, PeerError, RefusedError, SynodError
-from synod.base.ids import is_node_name
+from synod.base.ids import NodeName, is_node_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.authority import cluster_of, fingerprint, matches_key, verify_peer
+from synod.net.frames import HEADER_BYTES, encode_frame, frame_length
 from synod.net.settings import JOIN_USEC, USER_TIMEOUT_USEC
 from synod.net.sockets import connect, explain, plain_address
 from synod.net.tls import ALPN_JOIN, SERVER_NAME, joining_context
 from synod.net.tokens import Token
-from synod.wire.frames import HEADER_BYTES, encode_frame, frame_length
-from synod.wire.join import (
-    JOIN_BYTES_MAX,
-    JOIN_KIND,
-    MEMBER_CODEC,
-    NODE_CODEC,
-    REQUEST_BYTES_MAX,
-    Greeting,
-    JoinRefusal,
-    JoinReply,
-    JoinRequest,
+
+JOIN_KIND: Final = 1
+"""Frame kind of every message here."""
+
+JOIN_BYTES_MAX: Final = 1 << 20
+"""A reply lists every member: some thousands of them. A request is far smaller."""
+
+REQUEST_BYTES_MAX: Final = 16 << 10
+"""What is read of somebody who has proved nothing yet."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Greeting:
+    """First word of the member: which cluster this is."""
+
+    authority_pem: bytes
+    version: int = 1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinRequest:
+    """What a node wants to be; saying it twice with the same key must be harmless."""
+
+    token_id: str
+    secret: str = field(repr=False)
+    node: NodeName
+    request_pem: bytes
+    """Certificate signing request."""
+    address: str
+    """Where the node will listen; "" for the address it calls from."""
+    port: int
+    role: str = ""
+    """voter, satellite, witness; "" lets the cluster decide."""
+    version: int = 1
+    log: str = "embedded"
+    """Who keeps the log of a cluster, as far as the node's settings say."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Member:
+    """A node of the cluster, as far as a new one needs to know it."""
+
+    name: NodeName
+    address: str
+    port: int
+    role: str
+    certificate_fingerprint: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinReply:
+    """The node is a member from now on."""
+
+    certificate_pem: bytes
+    authority_pem: bytes
+    authority_key_pem: bytes | None = field(repr=False)
+    """Only for a node that becomes a voter."""
+    role: str
+    members: tuple[Member, ...]
+    log_moves: int = 0
+    """How often the cluster's log has moved."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinRefusal:
+    """The node is not a member; ``text`` is for its user."""
+
+    text: str
+    exit_status: int
+
+
+MEMBER_CODEC: Final = Codec(
+    {1: Greeting, 3: JoinReply, 4: JoinRefusal}, max_bytes=JOIN_BYTES_MAX, max_items=8192
 )
+"""What a member says."""
+
+NODE_CODEC: Final = Codec({2: JoinRequest}, max_bytes=REQUEST_BYTES_MAX, max_items=32)
+"""What a joining node says; the narrow limits are for those who have proved nothing."""
+
 
 Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
 """Makes a node a member, durably, or raises SynodError with the reason, which the user reads verbatim."""

@@ -9,22 +9,63 @@ one of its own, of generation 0, and has the cluster's as soon as it has its fir
 understands it. Greater is newer: by generation, and where two nodes made rings of one generation, by the id
 of the first key; so all end at the same one, in whatever order they hear of them. There is no other way for
 a key to a node: none for joining, one for renewing.
+
+The cluster's gossip keys, as they lie on a disk and as they are handed over on a proved stream.
+
+One form for both: tags are never used again, new fields go last with a default (architecture, decision 16).
 """
 
 import secrets
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from synod.base.codec import MalformedError
+from synod.base.codec import Codec, MalformedError
 from synod.base.errors import NotConfiguredError
 from synod.net.files import read_file, write_file
 from synod.net.sealed import SECRET_BYTES, GossipKey, Keyring
-from synod.wire.gossipkeys import KEYS_BYTES_MAX, KeyRing, KeyRow, decode_keys, encode_keys
 
+KEYS_BYTES_MAX: Final = 1 << 10
+"""Two keys take a tenth of it."""
 FOUNDED: Final = 1
 """Generation of the ring that a cluster is founded with."""
 GENERATION_MAX: Final = 1 << 62
 """Out of reach; and a ring that claims more could never be replaced."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyRow:
+    """One key."""
+
+    id: int
+    secret: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyRing:
+    """All keys that are accepted, the one that seals first."""
+
+    generation: int
+    """Grows with every change."""
+    keys: tuple[KeyRow, ...]
+    removal: int = 0
+    """Index of the last removal of a member before the key was made that seals."""
+
+
+_CODEC: Final = Codec({1: KeyRing}, max_bytes=KEYS_BYTES_MAX, max_items=16)
+
+
+def encode_keys(ring: KeyRing) -> bytes:
+    """Return the bytes of a ring."""
+    return _CODEC.encode(ring)
+
+
+def decode_keys(data: bytes) -> KeyRing:
+    """Read a ring; raise MalformedError for anything else."""
+    ring = _CODEC.decode(data)
+    if not isinstance(ring, KeyRing):
+        raise MalformedError(f"a {type(ring).__name__} is no ring of keys")
+    return ring
 
 
 class Keychain:
@@ -118,5 +159,3 @@ def _keyring(ring: KeyRing, cluster: str) -> Keyring:
         raise ValueError(f"a ring of generation {ring.generation}")
     keys = tuple(GossipKey(id=key.id, secret=key.secret) for key in ring.keys)
     return Keyring(label=cluster, keys=keys)
-
-

@@ -13,9 +13,9 @@ from typing import Final, Protocol
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.net.frames import FrameDecoder, encode_frame
 from synod.net.settings import StreamSettings
 from synod.net.sockets import is_answered
-from synod.wire.frames import FrameDecoder, encode_frame
 
 HEARTBEAT: Final = 0
 """Frame kind that never leaves this layer. The first one also says: I have accepted you."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
-from synod.wire.frames import FRAME_BYTES_MAX
+from synod.net.frames import FRAME_BYTES_MAX
 
 HEARTBEAT_USEC: Final = Usec(125 * USEC_PER_MSEC)
 """With the stall: a silent peer is lost after 0.63 s, so that a fenced failover ends within a second."""

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What should run where: pure functions from state to plan."""
+"""Placement: pure functions from the replicated state to a plan."""

@@ -3,8 +3,8 @@
 
 import sys
 
-from synod.sim.commands import run
-from synod.sim.storms import make_storm, play
+from synod.sim.core.cli import run
+from synod.sim.fuzz import make_storm, play
 
 if __name__ == "__main__":
     sys.exit(run("synod.sim", sys.argv[1:], make_storm, play))

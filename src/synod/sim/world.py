@@ -11,24 +11,24 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
-from synod.engine import effects, events
 from synod.engine.node import Node
-from synod.engine.requests import Admit, FoundCluster, KeepToken, Request, StopUnits
-from synod.ledger.effects import Persist
-from synod.model.command import RoleWish
+from synod.engine.protocol import effects, events
+from synod.engine.protocol.requests import Admit, FoundCluster, KeepToken, Request, StopUnits
+from synod.log.protocol.effects import Persist
+from synod.model.commands import RoleWish
 from synod.model.spec import UnitSpec
-from synod.sim.bonds import BondChecker
-from synod.sim.checkers import Checker, CopiesChecker, LogChecker, OrderChecker, is_active
-from synod.sim.clock import Clock, Dice
-from synod.sim.exclusive import GrantChecker
-from synod.sim.floods import FloodChecker
-from synod.sim.leases import LeaseChecker
-from synod.sim.machine import Machine, MakeNode
-from synod.sim.network import Network
-from synod.sim.sequence import SequenceChecker
-from synod.sim.trace import Trace
-from synod.sim.turns import TurnChecker
-from synod.sim.violation import StuckError
+from synod.sim.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker, is_active
+from synod.sim.checks.binds_to import BondChecker
+from synod.sim.checks.grants import GrantChecker
+from synod.sim.checks.lease import LeaseChecker
+from synod.sim.checks.ordering import SequenceChecker
+from synod.sim.checks.rate import FloodChecker
+from synod.sim.checks.serialize import TurnChecker
+from synod.sim.core.clock import Clock, Dice
+from synod.sim.core.trace import Trace
+from synod.sim.core.violation import StuckError
+from synod.sim.machine.machine import Machine, MakeNode
+from synod.sim.machine.network import Network
 
 PORT: Final = 7000
 

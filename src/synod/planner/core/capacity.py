@@ -8,7 +8,7 @@ from typing import Any
 from synod.model.attributes import INFINITY
 from synod.planner.core.colocation import followers, leaders, matches
 from synod.planner.core.facts import Kind, Strategy
-from synod.planner.core.work import Draft, Item
+from synod.planner.core.working_set import Draft, Item
 
 
 def more_free(draft: Draft, one: str, other: str) -> int:

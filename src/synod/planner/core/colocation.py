@@ -14,7 +14,7 @@ from synod.model.attributes import INFINITY
 from synod.planner.core.facts import Kind, Role
 from synod.planner.core.scores import add
 from synod.planner.core.tables import Table
-from synod.planner.core.work import Colocation, Draft, Item
+from synod.planner.core.working_set import Colocation, Draft, Item
 
 _ASIDE: Final = -100 * INFINITY
 """Marks a node that would lose all its points to a dependent: it is set aside, and ends with one point."""

@@ -4,8 +4,8 @@
 from itertools import pairwise
 
 from synod.planner.core.facts import Needs, Node, NoQuorum
-from synod.planner.core.rules import BLOCKS, INSIDE, PULLS, SEQUENCE
-from synod.planner.core.work import Action, Draft, Item
+from synod.planner.core.order_flags import BLOCKS, INSIDE, PULLS, SEQUENCE
+from synod.planner.core.working_set import Action, Draft, Item
 
 FENCE = "fence"
 SHUTDOWN = "do_shutdown"

@@ -16,10 +16,10 @@ from synod.planner.core.colocation import (
     leaders,
 )
 from synod.planner.core.facts import Kind, NoQuorum, Role, Strategy
-from synod.planner.core.rules import BLOCKS, DEMOTES, PULLS, PUSHES, RESTARTS, SEQUENCE
-from synod.planner.core.settle import apply
+from synod.planner.core.order_flags import BLOCKS, DEMOTES, PULLS, PUSHES, RESTARTS, SEQUENCE
+from synod.planner.core.propagate import apply
 from synod.planner.core.transitions import change
-from synod.planner.core.work import Action, Colocation, Draft, Item
+from synod.planner.core.working_set import Action, Colocation, Draft, Item
 
 
 class Primitive(Item):

@@ -8,7 +8,7 @@ steps; within these bounds it misses nothing.
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from synod.planner.core.work import Draft
+from synod.planner.core.working_set import Draft
 
 
 @dataclass(slots=True, eq=False)

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """From the role that a resource has to the one that it is to have: stops, starts, promotions, migrations."""
 
-from synod.planner.core.deeds import act
+from synod.planner.core.actions import act
 from synod.planner.core.facts import Multiple, Needs, Role
-from synod.planner.core.rules import MIGRATES, REPLACES, SEQUENCE
-from synod.planner.core.work import Item
+from synod.planner.core.order_flags import MIGRATES, REPLACES, SEQUENCE
+from synod.planner.core.working_set import Item
 
 
 def change(item: Item) -> None:

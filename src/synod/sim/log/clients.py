@@ -10,12 +10,11 @@ import json
 from dataclasses import dataclass
 from typing import Final
 
-from synod.ledger.effects import Committed, Install
-from synod.ledger.entries import ReqId
-from synod.sim.history import Call, Recorder, Value
+from synod.log.protocol.effects import Committed, Install
+from synod.log.protocol.entries import ReqId
+from synod.sim.core.history import Call, Recorder, Value, specify
+from synod.sim.core.violation import ViolationError
 from synod.sim.log.host import DIGEST_BYTES, Host, Replica
-from synod.sim.registers import specify
-from synod.sim.violation import ViolationError
 
 KEYS: Final = ("x", "y")
 

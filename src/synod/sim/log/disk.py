@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The disk under one node's log, byte for byte in the format of the real one (store/frames.py).
+"""The disk under one node's log, byte for byte in the format of the real one (log/wal/frames.py).
 
 As the real writer does, it makes one frame durable at a time. A power cut leaves any part of the frame under
 way: each sector that was written reads as it should, each other one as zeros, and the file may end early.
@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Final
 
 from synod.base.ids import Index, NodeName, Term
-from synod.ledger.effects import Persist
-from synod.ledger.entries import Durable, Entry, HardState
-from synod.ledger.snapshot import Snapshot, decode_snapshot, encode_snapshot
-from synod.ledger.stored import Stored
-from synod.sim.clock import Dice
-from synod.sim.violation import ViolationError
-from synod.store.frames import FormatError, Frame, Identity, encode_frame, encode_header, encode_writes
-from synod.store.replay import read_log
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.entries import Durable, Entry, HardState
+from synod.log.protocol.snapshot import Snapshot, decode_snapshot, encode_snapshot
+from synod.log.protocol.stored import Stored
+from synod.log.wal.frames import FormatError, Frame, Identity, encode_frame, encode_header, encode_writes
+from synod.log.wal.replay import read_log
+from synod.sim.core.clock import Dice
+from synod.sim.core.violation import ViolationError
 
 _SECTOR_BYTES: Final = 512
 

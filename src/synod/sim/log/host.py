@@ -8,11 +8,11 @@ from typing import Final
 
 from synod.base.ids import Index, NodeName
 from synod.base.machine import Entropy
-from synod.ledger.effects import Committed, Install, Persist
-from synod.ledger.machine import Raft
-from synod.ledger.membership import Configuration
-from synod.ledger.snapshot import Snapshot
-from synod.ledger.timing import CHUNK_BYTES, TAIL_BYTES, Timing
+from synod.log.protocol.effects import Committed, Install, Persist
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Snapshot
+from synod.log.protocol.timing import CHUNK_BYTES, TAIL_BYTES, Timing
+from synod.log.raft.machine import Raft
 from synod.sim.log.disk import Disk
 
 DIGEST_BYTES: Final = 32

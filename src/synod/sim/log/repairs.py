@@ -8,10 +8,10 @@ removed; once that is committed it joins with an empty disk, as anybody else wou
 from collections.abc import Iterator
 
 from synod.base.ids import Index
-from synod.ledger.entries import Entry
-from synod.ledger.events import ChangeMembership
-from synod.ledger.membership import Configuration, Operation
-from synod.ledger.pair import PAIR
+from synod.log.protocol.entries import Entry
+from synod.log.protocol.events import ChangeMembership
+from synod.log.protocol.membership import Configuration, Operation
+from synod.log.protocol.two_node import PAIR
 from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
 

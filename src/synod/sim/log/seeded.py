@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A world whose network, disks, clocks and clients do what a seed says; deeds.py makes them misbehave.
 
-A log is given no other clock than CLOCK_BOOTTIME, here and in the agent (agent/clock.py), and the contracts
+A log is given no other clock than CLOCK_BOOTTIME, here and in the agent (agent/local/clock.py), and the contracts
 in pyproject.toml let its core import none: so no wall clock can jump in this world.
 """
 
@@ -12,9 +12,17 @@ from typing import Final
 from synod.base.errors import StorageError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.ledger.effects import Committed, Effect, Install, Persist, ProposalRejected, ReadFailed, ReadReady
-from synod.ledger.entries import ReqId
-from synod.ledger.events import (
+from synod.log.protocol.effects import (
+    Committed,
+    Effect,
+    Install,
+    Persist,
+    ProposalRejected,
+    ReadFailed,
+    ReadReady,
+)
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import (
     Compact,
     Event,
     PeerLost,
@@ -27,15 +35,15 @@ from synod.ledger.events import (
     SnapshotPersisted,
     Tick,
 )
-from synod.ledger.membership import Configuration
-from synod.ledger.messages import Forward, ForwardRefused, Message
-from synod.ledger.timing import Timing
-from synod.sim.clock import PPM, Dice
-from synod.sim.history import Call, Recorder
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.messages import Forward, ForwardRefused, Message
+from synod.log.protocol.timing import Timing
+from synod.sim.core.clock import PPM, Dice
+from synod.sim.core.history import Call, Recorder
+from synod.sim.core.violation import ViolationError
 from synod.sim.log.clients import Clients, Registers
 from synod.sim.log.host import Host
 from synod.sim.log.world import World
-from synod.sim.violation import ViolationError
 
 TIMING: Final = Timing(
     heartbeat=Usec(30 * USEC_PER_MSEC),

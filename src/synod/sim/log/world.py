@@ -9,14 +9,14 @@ from collections.abc import Callable, Sequence
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.ledger.effects import Committed, Effect, Install, Persist, Send
-from synod.ledger.events import Event, Several, Tick
-from synod.ledger.messages import Message
-from synod.ledger.timing import Timing
-from synod.sim.clock import Dice
+from synod.log.protocol.effects import Committed, Effect, Install, Persist, Send
+from synod.log.protocol.events import Event, Several, Tick
+from synod.log.protocol.messages import Message
+from synod.log.protocol.timing import Timing
+from synod.sim.core.clock import Dice
+from synod.sim.core.trace import Trace
+from synod.sim.log.checks import Judge
 from synod.sim.log.host import Host
-from synod.sim.log.judge import Judge
-from synod.sim.trace import Trace
 
 
 class World:

@@ -1,0 +1,371 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What local clients ask, to what answers it: the node, the daemon, or a view of the state."""
+
+import time
+from base64 import b64encode
+from collections.abc import Mapping
+from dataclasses import asdict, replace
+from typing import Final, Protocol
+
+from synod import __version__
+from synod.agent.api.gate_first import Precedence
+from synod.agent.local.control_socket import Client, Json
+from synod.agent.local.jobs import JobRunner
+from synod.agent.member.degraded import Bystander
+from synod.agent.member.runtime import RunningMember
+from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine import status as views
+from synod.engine.protocol import requests
+from synod.engine.protocol.events import Asked, ClientGone
+from synod.model.attributes import check_property
+from synod.model.commands import TicketVerb
+from synod.model.snapshot import encode_state
+from synod.model.state import ClusterState
+from synod.model.unit_state import hold_of, mirror_of
+
+Params = Mapping[str, Json]
+WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged")
+
+
+class Agent(Protocol):
+    """What questions need of the daemon."""
+
+    @property
+    def member(self) -> RunningMember | None:
+        """The membership, if there is one."""
+
+    @property
+    def bystander(self) -> Bystander | None:
+        """What is left of a membership whose memory is lost."""
+
+    @property
+    def clients(self) -> dict[int, Client]:
+        """Open connections by number."""
+
+    @property
+    def jobs(self) -> JobRunner:
+        """A look at PID 1."""
+
+    async def begun(self) -> None:
+        """Wait until it is known whether this machine is a member."""
+
+    def require_member(self) -> RunningMember:
+        """Return the membership; raise NotConfiguredError without one."""
+
+    async def init(self, cluster: str, address: str | None, port: int | None) -> Json:
+        """Found a cluster."""
+
+    async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
+        """Become a member of somebody's cluster."""
+
+    async def token(self) -> str:
+        """Make a one-time join token."""
+
+    async def know(self, unit: UnitName) -> None:
+        """Read the annotation of a unit that PID 1 has not loaded yet."""
+
+    async def daemon_reload(self) -> None:
+        """Let PID 1 read all unit files anew; their annotations are read after it."""
+
+    def forget(self) -> None:
+        """Forget the cluster, soon."""
+
+
+class Answers:
+    """Routes questions in and answers out."""
+
+    def __init__(self, agent: Agent) -> None:
+        self._agent = agent
+        self._leaving: dict[int, None] = {}
+        """Clients that are told that this node has left once that is all over."""
+        self._precedence = Precedence(agent.jobs.gated)
+
+    # Answers out, for the node
+
+    def answer(self, client: int, status: int, text: str) -> None:
+        """Say the last word to a client."""
+        if client in self._leaving and status == ExitStatus.SUCCESS:
+            return
+        if client in self._agent.clients:
+            self._agent.clients[client].answer(status, text)
+
+    def status(self, client: int, text: str) -> None:
+        """Say what is being waited for."""
+        if client in self._agent.clients:
+            self._agent.clients[client].status(text)
+
+    def extend(self, client: int, span: Usec) -> None:
+        """Give a hold more time."""
+        if client in self._agent.clients:
+            self._agent.clients[client].extend(span)
+
+    def gone(self, client: int) -> None:
+        """Note that a client hung up before it was answered."""
+        self._leaving.pop(client, None)
+        if self._agent.member is not None:
+            self._agent.member.feed(ClientGone(client=client))
+
+    def dismiss(self, client: Client) -> None:
+        """Answer who asked a member, now that this node is none any more."""
+        if client.number in self._leaving or client.is_waiter:
+            self._leaving.pop(client.number, None)
+            client.answer(ExitStatus.SUCCESS)
+        else:
+            client.answer(NotConfiguredError.exit_status, "this node has left its cluster")
+
+    # Waiters
+
+    async def ask_waiter(self, client: Client, verb: str, unit: str) -> None:
+        """Take the question of a template unit."""
+        await self._agent.begun()
+        member = self._agent.member
+        if verb not in WAITER_VERBS or (unit and not is_unit_name(unit)):
+            client.answer(2, f"'{verb} {unit}' is not a question of synod-wait")
+        elif self._agent.bystander is not None:
+            self._agent.bystander.answer(client, verb)
+        elif member is None:
+            client.answer(0, "this node is not a member of a cluster")
+        else:
+            request = await self._waiter_request(verb, UnitName(unit))
+            if isinstance(request, requests.Place | requests.Want):
+                client.hush()
+            if isinstance(request, requests.Place):
+                self._precedence.heard(request.unit, client)
+            member.feed(Asked(client=client.number, request=request))
+
+    async def _waiter_request(self, verb: str, unit: UnitName) -> requests.Request:
+        match verb:
+            case "place":
+                await self._agent.know(unit)
+                return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
+            case "want":
+                await self._agent.know(unit)
+                self._agent.jobs.glance(mirror_of(unit))  # it has a job: the node need not start it too
+                await self._precedence.give_way()
+                return requests.Want(unit=unit)
+            case "release":
+                since = await self._agent.jobs.stopping_since(hold_of(unit))
+                seen = await self._agent.jobs.read_surely(unit)
+                # Older news of the hold would say that it is up, as if it had come up again.
+                await self._agent.jobs.read_surely(hold_of(unit))
+                return requests.ReleaseHold(
+                    unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
+                    since=since,
+                )  # fmt: skip
+            case "reload":
+                return requests.PassReload(unit=unit)
+            case "drain":
+                return requests.LeaveForShutdown()
+            case _:
+                return requests.Unmanage()
+
+    # synodctl
+
+    async def ask_method(self, client: Client, method: str, params: Params) -> None:
+        """Take a command of synodctl."""
+        await self._agent.begun()
+        try:
+            if self._agent.bystander is not None:
+                await self._ask_bystander(self._agent.bystander, client, method, params)
+            else:
+                await self._method(client, method, params)
+        except SynodError as error:
+            client.answer(error.exit_status, str(error))
+
+    async def _ask_bystander(
+        self, bystander: Bystander, client: Client, method: str, params: Params
+    ) -> None:
+        """Let go of a cluster whose log is lost here; all else is refused with the reason."""
+        if method == "leave" and params.get("force") is True:
+            await bystander.clear()
+            self._leaving[client.number] = None
+            self._agent.forget()
+        elif method == "status":
+            data: Json = {"member": False, "trouble": bystander.reason, "version": __version__}
+            client.answer(NotConfiguredError.exit_status, bystander.reason, data)
+        else:
+            raise NotConfiguredError(bystander.reason)
+
+    async def _method(self, client: Client, method: str, params: Params) -> None:
+        match method:
+            case "init":
+                port, address = _number(params, "port"), _optional(params, "address")
+                client.answer(0, data=await self._agent.init(_text(params, "cluster"), address, port))
+            case "join":
+                data = await self._agent.join(
+                    _text(params, "address"),
+                    _number(params, "port"),
+                    _text(params, "token"),
+                    _optional(params, "role") or "automatic",
+                    _optional(params, "own_address"),
+                )
+                client.answer(0, data=data)
+            case "token":
+                client.answer(0, data={"token": await self._agent.token()})
+            case "status" if self._agent.member is None:
+                client.answer(
+                    NotConfiguredError.exit_status,
+                    "this node is not a member of a cluster",
+                    {"member": False, "version": __version__},
+                )
+            case "status" | "list-nodes" | "list-units" | "list-tickets" | "show" | "why" | "bounds":
+                await self._view(client, self._agent.require_member(), method, params)
+            case "state" | "daemon-reload" | "times":
+                client.answer(0, data=await self._rehearse(self._agent.require_member(), method, params))
+            case "migrate-log":
+                member = self._agent.require_member()
+                move = requests.MoveLog(successor=await member.require_ready_to_move())
+                member.feed(Asked(client=client.number, request=move))
+            case _:
+                member = self._agent.require_member()
+                if method == "start":
+                    await self._agent.know(_unit(params))
+                elif method == "leave":
+                    self._leaving[client.number] = None
+                member.feed(Asked(client=client.number, request=_request(method, params)))
+
+    async def _rehearse(self, member: RunningMember, method: str, params: Params) -> Json:
+        """Give the state away to be planned on, and what is known here of some units; or let files count."""
+        if method == "daemon-reload":
+            await self._agent.daemon_reload()
+            return None
+        if method == "times":
+            known = {unit: await self._agent.jobs.times(unit) for unit in _units(params)}
+            return {unit: asdict(times) for unit, times in known.items() if times is not None}
+        node = member.node
+        if not node.ledger.quorate:
+            raise NotQuorateError("no majority of voters answers; nothing can be planned")
+        units = _units(params)
+        active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_surely(unit)).is_up]
+        return {"node": node.desk.me, "image": _image(node.state), "active": active}
+
+    async def _view(self, client: Client, member: RunningMember, method: str, params: Params) -> None:
+        node = member.node
+        match method:
+            case "status":
+                trouble = await self._agent.jobs.trouble()
+                more: dict[str, Json] = {
+                    "version": __version__,
+                    "gossip": member.gossip,
+                    "log": member.membership.log,
+                    "log_moves": member.membership.moves,
+                }
+                client.answer(views.exit_of_health(node), data=views.status(node, trouble) | more)
+            case "list-nodes":
+                client.answer(0, data=views.list_nodes(node))
+            case "list-units":
+                client.answer(0, data=views.list_units(node))
+            case "list-tickets":
+                client.answer(0, data=views.list_tickets(node))
+            case "bounds":
+                client.answer(0, data=views.list_bounds(node))
+            case _:
+                unit = _unit(params)
+                data = views.show(node, unit) if method == "show" else views.why(node, unit)
+                if data is None:
+                    raise NoSuchObjectError(node.state.absence(unit))
+                client.answer(0, data=data | {"state": _image(node.state)} if method == "why" else data)
+
+
+def _image(state: ClusterState) -> str:
+    """Return the state for synodctl to try things on, without what only nodes that join may know."""
+    return b64encode(encode_state(replace(state, tokens={}))).decode("ascii")
+
+
+def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a table, one line per method)
+    match method:
+        case "start":
+            return requests.StartUnits(unit=_unit(params), is_waiting=params.get("wait") is True)
+        case "stop":
+            return requests.StopUnits(unit=_unit(params), is_waiting=params.get("wait") is True)
+        case "restart":
+            return requests.RestartUnits(unit=_unit(params))
+        case "move":
+            return requests.MoveTo(unit=_unit(params), node=_node(params))
+        case "drain" | "undrain":
+            return requests.Drain(node=_node(params), is_drained=method == "drain")
+        case "adopt":
+            return requests.Adopt(unit=_unit(params), node=_node(params))
+        case "confirm-off":
+            return requests.ConfirmOff(node=_node(params))
+        case "set-attribute":
+            return requests.SayAttribute(
+                node=_node(params), name=_text(params, "name"), value=_optional(params, "value") or ""
+            )
+        case "pause" | "resume":
+            return requests.PauseAll(is_paused=method == "pause")
+        case "set-property":
+            return _property(_text(params, "name"), _optional(params, "value") or "")
+        case "ticket":
+            now_usec = int(time.time() * USEC_PER_SEC)
+            return requests.SayTicket(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
+        case "leave":
+            return requests.Leave(is_forced=params.get("force") is True)
+        case "remove":
+            return requests.Remove(node=_node(params))
+        case _:
+            raise UsageError(
+                f"'{method}' is not a method of this agent; synodctl may be newer than the agent"
+            )
+
+
+def _text(params: Params, name: str) -> str:
+    value = params.get(name)
+    if not isinstance(value, str) or not value:
+        raise UsageError(f"'{name}' is missing")
+    return value
+
+
+def _optional(params: Params, name: str) -> str | None:
+    value = params.get(name)
+    return value if isinstance(value, str) and value else None
+
+
+def _number(params: Params, name: str) -> int | None:
+    value = params.get(name)
+    return value if isinstance(value, int) and 0 < value <= 0xFFFF else None
+
+
+def _unit(params: Params) -> UnitName:
+    text = _text(params, "unit")
+    if not is_unit_name(text):
+        raise UsageError(f"'{text}' is not a unit name")
+    return UnitName(text)
+
+
+def _units(params: Params) -> list[UnitName]:
+    names = params.get("units")
+    named = map(str, names if isinstance(names, list) else [])
+    return [UnitName(name) for name in named if is_unit_name(name)]
+
+
+def _node(params: Params) -> NodeName:
+    text = _text(params, "node")
+    if not is_node_name(text):
+        raise UsageError(f"'{text}' is not a node name")
+    return NodeName(text)
+
+
+def _property(name: str, value: str) -> requests.SayProperty:
+    try:
+        check_property(name, value)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    return requests.SayProperty(name=name, value=value)
+
+
+def _ticket(params: Params) -> str:
+    text = _text(params, "ticket")
+    if not is_ticket_name(text):
+        raise UsageError(f"'{text}' is not the name of a ticket")
+    return text
+
+
+def _verb(params: Params) -> TicketVerb:
+    text = _text(params, "verb")
+    if text not in tuple(TicketVerb):
+        raise UsageError(f"'{text}' is nothing that is said of a ticket")
+    return TicketVerb(text)

@@ -1,0 +1,62 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Turns away whoever has triggered the start of a unit that runs on another node, or nowhere.
+
+A user sees what systemctl says. A socket or path sees nothing: PID 1 skips the unit, what it was asked for
+is still there, and it asks again, some hundred times in a second. It is stopped, with a line that says what
+to do. Timers are left alone, since any node will do for them. A caller on the message bus would wait for
+the name until his own patience ends; he gets the reason at once.
+"""
+
+import asyncio
+import logging
+from typing import Final
+
+from synod.base.errors import SynodError
+from synod.base.ids import UnitName
+from synod.base.messages import MessageId
+from synod.engine.protocol.effects import TurnAway
+from synod.host.journal import Journal, Priority
+from synod.host.systemd.activation import Activation
+from synod.host.systemd.manager import Manager
+
+_logger: Final = logging.getLogger(__name__)
+
+
+class Doorman:
+    """Carries out TurnAway."""
+
+    def __init__(self, activation: Activation, manager: Manager, journal: Journal) -> None:
+        self._activation = activation
+        self._manager = manager
+        self._journal = journal
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def turn_away(self, effect: TurnAway) -> None:
+        """Set it going."""
+        task = asyncio.get_running_loop().create_task(self._turn_away(effect))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _turn_away(self, effect: TurnAway) -> None:
+        unit = effect.unit
+        try:
+            await self._activation.refuse_callers(unit, effect.text)
+            for trigger in await self._activation.askers(unit):
+                self._journal.send(
+                    f"Stopping '{trigger}', which would ask for '{unit}' without end: {effect.text}; "
+                    + _advice(trigger, effect),
+                    priority=Priority.WARNING,
+                    message_id=MessageId.TRIGGER_STOPPED,
+                    unit=trigger,
+                    SYNOD_REASON=effect.text,
+                )
+                await self._manager.stop_unit(trigger)
+        except SynodError as error:
+            _logger.warning("Cannot turn away who has asked for '%s': %s", unit, error)
+
+
+def _advice(trigger: UnitName, effect: TurnAway) -> str:
+    if effect.is_elsewhere:
+        both = f"annotate '{trigger}' too, and give '{effect.unit}' ColocateWith={trigger}"
+        return f"to have them on one node, {both}"
+    return f"when it can run: systemctl start {trigger}"

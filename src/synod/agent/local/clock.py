@@ -1,0 +1,62 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The time of day, the times that PID 1 tells, and the agent's incarnation.
+
+A sleep that ends a little early when the agent is awake anyway.
+
+An idle agent spends most of its time on caches that have gone cold: to wake for a chore costs more than the
+chore.
+"""
+
+import asyncio
+import math
+import time
+from pathlib import Path
+from typing import Final
+
+from synod.base.usec import Usec
+from synod.log.runtime.clock import now
+
+EARLY: Final = 0.8
+"""The share of its time after which a nap may end."""
+
+
+def wall_clock() -> Usec:
+    """Return the time of day: unlike CLOCK_BOOTTIME it grows over boots, unless somebody sets it back."""
+    return Usec(time.time_ns() // 1000)
+
+
+def from_monotonic(stamp: int) -> Usec | None:
+    """Translate a timestamp of PID 1, where 0 is never, to CLOCK_BOOTTIME; a suspend makes it later."""
+    age = time.monotonic_ns() // 1000 - stamp
+    return Usec(now() - age) if stamp else None
+
+
+def boot_id(soft_reboots: int = 0) -> str:
+    """Return this node's incarnation: the kernel's boot id and how often userspace was replaced since."""
+    text = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    return f"{text}.{soft_reboots}"
+
+
+class Nap:
+    """Of one task, again and again; ``seconds`` is the longest."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._loop = asyncio.get_running_loop()
+        self._over = asyncio.Event()
+        self._may_end_at = math.inf
+
+    async def take(self) -> None:
+        """Sleep."""
+        self._over.clear()
+        self._may_end_at = self._loop.time() + EARLY * self._seconds
+        timer = self._loop.call_later(self._seconds, self._over.set)
+        try:
+            await self._over.wait()
+        finally:
+            timer.cancel()
+
+    def stir(self) -> None:
+        """Note that the agent is awake."""
+        if self._loop.time() >= self._may_end_at:
+            self._over.set()

@@ -1,0 +1,209 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Jobs for PID 1, and units as the node wants to see them.
+
+A job whose end was missed is reported as ``missed``, one that PID 1 may never have taken as ``unknown``,
+with the unit as it is now, never as failed.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine
+from typing import Final
+
+from synod.agent.local.clock import from_monotonic
+from synod.base.errors import IndefiniteError, SynodError
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.effects import Look, RunJob
+from synod.engine.protocol.events import Event, JobDone, Looked, UnitSeen
+from synod.host.systemd.bus import NotConnectedError
+from synod.host.systemd.cgroup import is_populated
+from synod.host.systemd.durations import durations
+from synod.host.systemd.jobs import JobMissedError
+from synod.host.systemd.manager import Manager
+from synod.host.systemd.unitstate import UnitState
+from synod.model.unit_state import DOWN_STATES, LocalUnit, subject_of, unclear
+from synod.planner.whatif.downtime import Times
+
+RECHECK_SEC: Final = 0.05
+"""Between looks at the cgroup of a unit that is down but whose processes are not: no signal tells."""
+PING_USEC: Final = Usec(USEC_PER_SEC)
+"""How long PID 1 may take to answer before somebody is told: a daemon-reload of 2,000 units takes that."""
+PREPARED_SEC: Final = 60.0
+"""How long a unit that waits for others stays loaded."""
+PREPARED_MAX: Final = 100
+"""How many are kept so: PID 1 has 512 match rules at dbus-daemon, and needs one for each."""
+_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", FUSE)
+
+
+def local_unit(state: UnitState) -> LocalUnit:
+    """Translate what PID 1 says of a unit, with a look at its cgroup when the unit is down."""
+    populated, is_down = False, state.active_state in DOWN_STATES
+    if is_down:
+        try:
+            populated = is_populated(state.control_group)
+        except IndefiniteError:
+            populated = True  # what cannot be proved gone still counts as running
+    return LocalUnit(
+        unit=state.unit,
+        load=state.load_state,
+        active=state.active_state,
+        sub=state.sub_state,
+        job=state.job_type or ("unknown" if state.job_id else ""),
+        result=state.result,
+        is_populated=populated,
+        was_skipped=is_down and not state.condition_result,
+        has_worked=state.has_worked,
+        jobs_done=state.jobs_done,
+        was_unclean=state.was_unclean,
+    )
+
+
+class JobRunner:
+    """Carries out RunJob effects and keeps looking at units that are down but not gone."""
+
+    def __init__(self, manager: Manager, feed: Callable[[Event], None]) -> None:
+        self._manager = manager
+        self._feed = feed
+        self._tasks: set[asyncio.Task[object]] = set()
+        self._lingering: dict[UnitName, None] = {}
+        self._prepared: dict[UnitName, asyncio.Event] = {}
+        """Units that are kept loaded, and what is set when they have been started."""
+
+    def run(self, effect: RunJob) -> None:
+        """Start a job; JobDone follows."""
+        self._spawn(self._run(effect))
+
+    def look(self, effect: Look) -> None:
+        """Read a unit, from now on; Looked follows, however long PID 1 cannot be asked."""
+        self._spawn(self._look(effect))
+
+    def glance(self, unit: UnitName) -> None:
+        """Have news of a watched unit told now that would be put off; nobody waits for it."""
+        self._spawn(self.read(unit))
+
+    def prepare(self, unit: UnitName) -> None:
+        """Keep a unit loaded until it was started, or has waited for longer than usual.
+
+        No longer: what PID 1 forgets with a unit that stops is how often it was started lately.
+        """
+        if unit not in self._prepared and len(self._prepared) < PREPARED_MAX:
+            self._prepared[unit] = asyncio.Event()
+            self._spawn(self._prepare(unit, self._prepared[unit]))
+
+    async def _prepare(self, unit: UnitName, started: asyncio.Event) -> None:
+        with contextlib.suppress(SynodError):  # then the start takes longer
+            await self._manager.ref_unit(unit)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PREPARED_SEC):
+                    await started.wait()
+            await self._manager.unref_unit(unit)
+        if self._prepared.get(unit) is started:
+            del self._prepared[unit]
+
+    async def _look(self, effect: Look) -> None:
+        self._feed(Looked(look=effect.look, unit=await self.read_surely(effect.unit)))
+
+    def _spawn(self, work: Coroutine[object, object, object]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _run(self, effect: RunJob) -> None:
+        result, text = await self._outcome(effect)
+        unit = await self.read(effect.unit)
+        if effect.unit in self._prepared:  # not before: dependants wait for that read
+            self._prepared.pop(effect.unit).set()
+        self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
+
+    async def _outcome(self, effect: RunJob) -> tuple[str, str]:
+        call = {
+            "start": self._manager.start_unit,
+            "stop": self._manager.stop_unit,
+            "restart": self._manager.restart_unit,
+            "reload": self._manager.reload_unit,
+        }[effect.verb]
+        is_urgent = effect.verb == "stop" or effect.unit.startswith(_URGENT)
+        try:
+            job = await call(effect.unit, urgent=is_urgent)
+        except JobMissedError as error:
+            return "missed", str(error)
+        except (IndefiniteError, NotConnectedError) as error:
+            return "unknown", str(error)
+        except SynodError as error:
+            return "error", str(error)
+        return job.result, ""
+
+    async def read(self, unit: UnitName) -> LocalUnit:
+        """Read a unit; one that PID 1 does not know is inactive, one that cannot be asked for is unclear."""
+        try:
+            seen = local_unit(await self._manager.fresh_state(unit))
+        except (IndefiniteError, NotConnectedError):
+            return unclear(unit)
+        except SynodError:
+            return LocalUnit(unit=unit, load="not-found")
+        self.linger(seen)
+        return seen
+
+    async def read_surely(self, unit: UnitName) -> LocalUnit:
+        """Read a unit, however long PID 1 cannot be asked."""
+        while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (nobody tells)
+            await asyncio.sleep(RECHECK_SEC)
+        return seen
+
+    async def stopping_since(self, unit: UnitName) -> Usec | None:
+        """Say when a unit ceased to be active, however long PID 1 cannot be asked; None if it has not."""
+        while True:
+            try:
+                return from_monotonic(await self._manager.active_exit(unit))
+            except (IndefiniteError, NotConnectedError):
+                await asyncio.sleep(RECHECK_SEC)
+            except SynodError:
+                return None
+
+    async def gated(self) -> list[UnitName]:
+        """List the units whose gates run, or are about to; raises as Bus.call() does."""
+        gates = await self._manager.list_units(["synod-gate@*"])
+        return [subject_of(gate.unit) for gate in gates if gate.job_type == "start"]
+
+    async def trouble(self) -> str:
+        """Say that nothing can be started or stopped here, because PID 1 or the way to it stands still."""
+        try:
+            await self._manager.ping(PING_USEC)
+        except SynodError:
+            return (
+                "the message bus of this node, or PID 1, does not answer: units run on, and what the "
+                "cluster starts or stops here waits; look at: systemctl status dbus.service"
+            )
+        return ""
+
+    async def times(self, unit: UnitName) -> Times | None:
+        """Say how long a unit takes to stop and to start here; None when this node does not have it."""
+        try:
+            properties = await self._manager.properties(unit)
+        except SynodError:
+            return None
+        return durations(properties) if properties.get("LoadState") == "loaded" else None
+
+    def latest(self, unit: LocalUnit) -> LocalUnit:
+        """Return what has been reported of a unit since it was read, or the unit as it was read."""
+        state = self._manager.last_state(unit.unit)
+        return unit if state is None or unit.is_unclear else local_unit(state)
+
+    def seen(self, state: UnitState) -> None:
+        """Pass on what a signal brought."""
+        unit = local_unit(state)
+        self.linger(unit)
+        self._feed(UnitSeen(unit=unit))
+
+    def linger(self, unit: LocalUnit) -> None:
+        """Look again until the processes of a unit that is down are gone."""
+        if unit.is_populated and unit.unit not in self._lingering:
+            self._lingering[unit.unit] = None
+            self._spawn(self._linger(unit.unit))
+
+    async def _linger(self, unit: UnitName) -> None:
+        await asyncio.sleep(RECHECK_SEC)
+        del self._lingering[unit]
+        self._feed(UnitSeen(unit=await self.read(unit)))

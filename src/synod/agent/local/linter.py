@@ -1,0 +1,36 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What ``synodctl verify`` says of this node's units, for the journal; nothing is started or stopped for it.
+
+In a process that gives way to all others. 1,000 units take seconds, and a thread would take them from the
+loop that renews the lease, at the agent's priority.
+"""
+
+import json
+import logging
+import os
+from collections.abc import Sequence
+from typing import Final
+
+from synod.config.finding import Finding, Severity
+from synod.host.fence.process import Ended, run
+
+VERIFY: Final = ("/usr/bin/nice", "--adjustment=39", "/usr/bin/synodctl", "verify", "--json=short")
+VERIFY_SEC: Final = 600.0
+FINDINGS_BYTES_MAX: Final = 16 << 20
+"""Some remarks on each of 10,000 units."""
+
+_logger: Final = logging.getLogger(__name__)
+
+
+async def lint(argv: Sequence[str] = VERIFY, seconds: float = VERIFY_SEC) -> list[Finding]:
+    """Return errors and warnings; none when the check fails, which is logged. Cancelling ends it."""
+    try:
+        ended = await run(
+            argv, stdin="", environment={"PATH": os.defpath}, seconds=seconds, kept=FINDINGS_BYTES_MAX
+        )
+        rows = json.loads(ended.stdout if isinstance(ended, Ended) else "")
+    except (OSError, ValueError):
+        _logger.warning("Cannot check the annotations, ignoring; try: synodctl verify")
+        return []
+    serious = (row for row in rows if row["severity"] != Severity.INFO)
+    return [Finding(**row | {"severity": Severity(row["severity"])}) for row in serious]

@@ -1,0 +1,336 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What happens around the agent on this machine: units, reloads, the end of the boot, a shutdown.
+
+Annotations are taken as PID 1 has loaded them (FragmentPath and DropInPaths), not as they lie on the disk:
+what the generator has not gated yet is not in force yet.
+
+Says when a daemon-reload comes near to costing this node a reset (safety rule 3.2).
+
+PID 1 takes no feed of the fuse while it reloads, and the same reload takes far longer on a busy machine.
+"""
+
+import asyncio
+import logging
+import os
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from synod.agent.local.activation import Doorman
+from synod.agent.local.jobs import JobRunner
+from synod.agent.local.linter import lint
+from synod.base.errors import SynodError
+from synod.base.ids import UnitName
+from synod.base.messages import MessageId
+from synod.base.usec import USEC_PER_SEC, Usec, format_span
+from synod.config.load import host_below, parse_unit
+from synod.config.schema import LEASE_MAX
+from synod.config.specifiers import Host, split_name
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
+from synod.host.generated import Generated
+from synod.host.journal import Journal, Priority
+from synod.host.runtime_files import GateFiles
+from synod.host.systemd.activation import Activation
+from synod.host.systemd.bus import Bus
+from synod.host.systemd.jobs import JobResult
+from synod.host.systemd.manager import Manager
+from synod.host.systemd.unitstate import UnitState
+from synod.log.runtime.clock import now
+from synod.model.spec import UnitSpec
+from synod.model.unit_state import LocalUnit, bound_of, due_of, hold_of, mirror_of, subject_of
+
+MARGIN: Final = 3
+"""How many reloads have to fit into a lease."""
+KNOW_SEC: Final = 3.0
+"""How long a question about an unknown instance may be held up; without its annotation it is refused."""
+TOGETHER: Final = 8
+"""Units that PID 1 is asked about at the same time; somebody's start waits for no more than these."""
+LINT_SEC: Final = 1.0
+"""How long annotations stand before they are checked: reloads come in rows."""
+MENTION_ROUNDS_MAX: Final = 8
+"""Instances that name instances that name instances: a template may name itself without end."""
+
+_ReadT = TypeVar("_ReadT")
+_logger = logging.getLogger(__name__)
+
+
+class Reloads:
+    """``lease`` returns how long that of this node is; None when no fuse hangs on it."""
+
+    def __init__(self, journal: Journal, lease: Callable[[], Usec | None]) -> None:
+        self._journal = journal
+        self._lease = lease
+        self._began: Usec | None = None
+        self._advised = 0
+        """The longest lease that this agent has advised, in seconds: reloads come in rows."""
+
+    def note(self, now: Usec, *, is_reloading: bool) -> None:
+        """Take the signal Reloading of org.freedesktop.systemd1(5)."""
+        began, self._began = self._began, now if is_reloading else None
+        lease = self._lease()
+        if is_reloading or began is None or lease is None or MARGIN * (now - began) <= lease:
+            return
+        seconds = -(-MARGIN * (now - began) // USEC_PER_SEC)
+        if seconds > self._advised:
+            self._advised = seconds
+            cure = f"set LeaseSec={seconds} or more in synod.conf(5)"
+            if seconds * USEC_PER_SEC > LEASE_MAX:
+                cure = "give it a fence device, see synod.fence(5)"
+            text = (
+                f"A daemon-reload took {(now - began) / USEC_PER_SEC:.1f} s. One that takes about"
+                f" {format_span(lease)} resets this node while it runs exclusive units; {cure}."
+            )
+            self._journal.send(
+                text, priority=Priority.WARNING, message_id=MessageId.SLOW_RELOAD, SYNOD_REASON=text
+            )
+
+
+class Surroundings:
+    """Observes PID 1 and keeps the node informed."""
+
+    def __init__(
+        self,
+        bus: Bus,
+        generated: Generated,
+        gate_files: GateFiles,
+        journal: Journal,
+        feed: Callable[[Event], None],
+        defaults: Mapping[str, Any],
+        reloads: Reloads,
+    ) -> None:
+        self.manager = Manager(bus, self)
+        self.doorman = Doorman(Activation(bus), self.manager, journal)
+        self.jobs = JobRunner(self.manager, feed)
+        self._generated = generated
+        self._gate_files = gate_files
+        self._journal = journal
+        self._feed = feed
+        self._reloads = reloads
+        self._defaults = defaults
+        """What annotations say that do not say it themselves (synod.conf(5))."""
+        self._watched: dict[UnitName, None] = {}
+        self._charges: tuple[UnitName, ...] = ()
+        self._mentioned: dict[UnitName, None] = {}
+        """Instances of templates that somebody named; PID 1 need not have loaded them here."""
+        self._is_about_to_watch = False
+        """Whether annotations are being read: what has to be watched is looked at after that."""
+        self._reading = asyncio.Lock()
+        self._reread = asyncio.Event()
+        self._problems: dict[str, None] = {}
+        self.called_off = asyncio.Event()
+        """Set when a shutdown was cancelled that had begun."""
+
+    def reread(self) -> None:
+        """Read the annotations anew, soon."""
+        self._reread.set()
+
+    def mention(self, units: Iterable[UnitName]) -> None:
+        """Take note of the units that the cluster knows: instances of annotated templates are annotated."""
+        new = [unit for unit in units if split_name(unit).instance and unit not in self._mentioned]
+        self._mentioned |= dict.fromkeys(new)
+        if new:
+            self._reread.set()
+
+    async def know(self, unit: UnitName) -> None:
+        """Read the annotation of an instance that is named for the first time, before it is decided upon."""
+        if unit in self._mentioned or not split_name(unit).instance:
+            return
+        self._mentioned[unit] = None
+        if _template_of(unit) not in (self._generated.units() or ()):
+            return
+        try:
+            async with asyncio.timeout(KNOW_SEC):
+                await self._read_all()
+        except (TimeoutError, SynodError) as error:
+            _logger.warning("Cannot read the annotation of '%s': %s", unit, error)
+            self._reread.set()
+
+    def accompany(self, charges: tuple[UnitName, ...]) -> None:
+        """Watch units to their end for which this node answers, annotated or not."""
+        self._charges = charges
+        if not self._is_about_to_watch and any(unit not in self._watched for unit in charges):
+            self._reread.set()
+
+    # What PID 1 tells
+
+    def on_connected(self) -> None:
+        """Read everything: what happened meanwhile is unknown."""
+        self._reread.set()
+
+    def on_disconnected(self) -> None:
+        """Wait for the bus to come back; nothing is concluded from its silence."""
+
+    def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
+        """Pass a change on."""
+        if unit in self._watched:
+            self.jobs.seen(state)
+
+    def on_job_new(self, unit: UnitName) -> None:
+        """Tell of a gate that is likely to ask."""
+        if unit.startswith("synod-gate@"):
+            self._feed(GateQueued(unit=subject_of(unit)))
+
+    def on_job_removed(self, job: JobResult) -> None:
+        """Leave jobs to those who wait for them, but for those that came to nothing."""
+        if job.result in ("canceled", "timeout") and job.unit in self._watched:
+            self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
+
+    def on_reloading(self, is_reloading: bool) -> None:
+        """Read the annotations when a reload has ended."""
+        self._reloads.note(now(), is_reloading=is_reloading)
+        if not is_reloading:
+            self._reread.set()
+
+    def on_boot_over(self) -> None:
+        """Let gates wait from now on."""
+        self._gate_files.mark_booted()
+        self._feed(BootOver())
+
+    def on_stopping(self) -> None:
+        """Note a shutdown that did not begin with the drain."""
+        self._feed(ShutdownBegun())
+
+    def on_staying(self) -> None:
+        """Have the agent begin anew: the cluster takes this node for one that goes."""
+        self.called_off.set()
+
+    # Annotations
+
+    async def keep_read(self) -> None:
+        """Read the annotations whenever they may have changed, until cancelled.
+
+        That takes PID 1 some ms for each of them, so there should be somebody to feed with it.
+        """
+        await self._reread.wait()
+        # A fuse that the last agent has left burning does not wait until a thousand annotations are read.
+        self._watched[FUSE] = None
+        self.manager.watch(FUSE)
+        while True:
+            self._reread.clear()
+            try:
+                await self._read_all()
+            except SynodError as error:
+                _logger.warning("Cannot read the annotations, retrying: %s", error)
+                await asyncio.sleep(1)
+                continue
+            async with asyncio.TaskGroup() as tasks:
+                linting = tasks.create_task(self._lint())
+                await self._reread.wait()
+                linting.cancel()
+
+    async def _read_all(self) -> None:
+        async with self._reading:
+            await self._read_in_turn()
+
+    async def _read_in_turn(self) -> None:
+        self._is_about_to_watch = True
+        check = await asyncio.to_thread(self._generated.check)
+        self._complain((text, None) for text in self._generated.problems())
+        if check.restored or check.ungated:
+            names = ", ".join((*check.restored, *check.ungated))
+            text = f"The generator left {names} without a gate; its last good drop-ins are back in place."
+            self._journal.send(text, priority=Priority.ERR, message_id=MessageId.BACKSTOP_REPAIRED)
+        specs = await self._specs()
+        exclusive = [spec.unit for spec in specs if spec.is_exclusive]
+        # For 1,000 new units the disk takes seconds: on the loop they would cost this node its lease.
+        backstops = await asyncio.to_thread(self._generated.set_backstops, exclusive)
+        if check.needs_reload or backstops.removed:
+            await self.manager.daemon_reload()
+        self._watch(specs)
+        self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units()))
+
+    async def _specs(self) -> list[UnitSpec]:
+        """Read all annotations, and those of the instances that they name."""
+        found: dict[UnitName, UnitSpec | None] = {}
+        host = replace(host_below(Path("/")), defaults=self._defaults)
+        loaded = {row.unit for row in await self.manager.list_units(["*"]) if row.load_state == "loaded"}
+        for _ in range(MENTION_ROUNDS_MAX):
+            new = [unit for unit in await self._annotated() if unit not in found]
+            specs = await _read_each(new, lambda unit: self._spec(unit, host, is_loaded=unit in loaded))
+            found |= zip(new, specs, strict=True)
+            named = (name for unit in new if (spec := found[unit]) is not None for name in spec.summoned)
+            self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
+            if not new:
+                break
+        return [spec for spec in found.values() if spec is not None]
+
+    async def _annotated(self) -> list[UnitName]:
+        """List the units that the generator gated; of a template, the instances loaded or mentioned."""
+        names = self._generated.units() or ()
+        templates = [name for name in names if "@." in name]
+        patterns = [name.replace("@.", "@*.") for name in templates]
+        loaded = [row.unit for row in await self.manager.list_units(patterns)] if patterns else []
+        mentioned = [unit for unit in self._mentioned if _template_of(unit) in templates]
+        return list(dict.fromkeys([*(name for name in names if "@." not in name), *loaded, *mentioned]))
+
+    async def _spec(self, unit: UnitName, host: Host, *, is_loaded: bool) -> UnitSpec | None:
+        read = self.manager.loaded_files if is_loaded else self.manager.unit_files
+        files = [Path(path) for path in await read(unit)]
+        if not files:
+            return None
+        loaded = parse_unit(files[0], files[1:], unit=unit, host=host)
+        if loaded.annotation is None:
+            return None
+        findings = (*loaded.findings, *loaded.annotation.findings)
+        self._complain((str(finding), finding.unit) for finding in findings)
+        return loaded.annotation.spec
+
+    async def _lint(self) -> None:
+        await asyncio.sleep(LINT_SEC)
+        self._complain((str(finding), finding.unit) for finding in await lint())
+
+    def _complain(self, problems: Iterable[tuple[str, str | None]]) -> None:
+        """Write each problem once, not at every reload."""
+        for text, unit in problems:
+            if text not in self._problems:
+                self._problems[text] = None
+                self._journal.send(
+                    text,
+                    priority=Priority.WARNING,
+                    message_id=MessageId.GENERATOR_PROBLEM,
+                    unit=unit or None,
+                )
+
+    def _watch(self, specs: list[UnitSpec]) -> None:
+        self._is_about_to_watch = False
+        wanted: dict[UnitName, None] = {FUSE: None}
+        for spec in specs:
+            wanted |= dict.fromkeys(
+                (spec.unit, hold_of(spec.unit), due_of(spec.unit), mirror_of(spec.unit), bound_of(spec.unit))
+            )
+            for provider in spec.mirrored:
+                wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
+        for unit in self._charges:
+            wanted |= dict.fromkeys((unit, hold_of(unit)))
+        for unit in [unit for unit in self._watched if unit not in wanted]:
+            self.manager.unwatch(unit)
+        for unit in [unit for unit in wanted if unit not in self._watched]:
+            self.manager.watch(unit)
+        self._watched = wanted
+
+    async def _read_units(self) -> tuple[LocalUnit, ...]:
+        """Read every watched unit that PID 1 has loaded; the others are inactive."""
+        listed = [row.unit for row in await self.manager.list_units(["*"]) if row.unit in self._watched]
+        # A grant ends with a unit that was seen to be down, not with one that was not seen.
+        read = await _read_each(list(dict.fromkeys([*listed, *self._charges])), self.jobs.read)
+        # What changed since its own read has been reported: told now, the read would be old news.
+        return tuple(map(self.jobs.latest, read))
+
+
+async def _read_each(units: list[UnitName], read: Callable[[UnitName], Awaitable[_ReadT]]) -> list[_ReadT]:
+    found: list[_ReadT] = []
+    for start in range(0, len(units), TOGETHER):
+        found += await asyncio.gather(*map(read, units[start : start + TOGETHER]))
+    return found
+
+
+def _template_of(unit: UnitName) -> str:
+    parts = split_name(unit)
+    return f"{parts.prefix}@.{parts.suffix}"
+
+
+def host_name() -> str:
+    """Return this machine's name in the cluster: the first label of its host name."""
+    return os.uname().nodename.partition(".")[0].lower()

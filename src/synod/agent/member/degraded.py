@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A member that has lost its memory: its log or its keys are gone, damaged, or another node's.
+
+It may have forgotten a vote or an acknowledged entry, so it opens no log and no stream. To the others it is
+a node whose agent is away.
+
+Law 1: no exclusive unit starts here, not even by Restart=.
+Law 2: exclusive units that run under a burning fuse stop in order before it resets the machine, for nobody
+       renews the lease. Without a fuse they run on: the others know that (unmanaged), or have a device.
+"""
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import Final
+
+from synod.agent.local.control_socket import Client
+from synod.agent.local.jobs import RECHECK_SEC, JobRunner
+from synod.base.errors import SynodError, TimedOutError
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import Event, SpecsLoaded
+from synod.host.runtime_files import GateFiles
+from synod.host.systemd.manager import Manager
+
+STOP_SEC: Final = 300.0
+"""How long units may take to stop before ``leave`` gives up, as that of a member."""
+
+_logger = logging.getLogger(__name__)
+
+
+class Bystander:
+    """Looks after what runs here until the administrator decides."""
+
+    def __init__(self, reason: str, gate_files: GateFiles, manager: Manager, jobs: JobRunner) -> None:
+        """Revoke every start of an exclusive unit; raise StorageError if that fails."""
+        self.reason: Final = reason
+        """One line: what is lost, and what to do."""
+        self._gate_files = gate_files
+        self._manager = manager
+        self._jobs = jobs
+        self._exclusive: dict[UnitName, bool] = {}
+        self._has_read = asyncio.Event()
+        gate_files.remove_lease()
+
+    def feed(self, event: Event) -> None:
+        """Learn which units are exclusive; nothing else matters here."""
+        if isinstance(event, SpecsLoaded):
+            self._exclusive = {spec.unit: spec.is_exclusive for spec in event.specs}
+            self._has_read.set()
+
+    def answer(self, client: Client, verb: str) -> None:
+        """Answer a waiter: nothing starts, and nothing that stops is held up."""
+        if verb in ("place", "want") and self._gate_files.is_booted:  # a boot goes on without (rule 4.3)
+            client.answer(ExitStatus.FAILURE, self.reason)
+        else:
+            client.answer(ExitStatus.SUCCESS)
+
+    async def yield_lease(self) -> None:
+        """Stop exclusive units if the fuse burns for them."""
+        if (await self._jobs.read_surely(FUSE)).active != "active":
+            return
+        try:
+            await self.clear()
+        except SynodError as error:
+            _logger.warning("The fuse will reset this machine: %s", error)
+
+    async def clear(self) -> None:
+        """Stop every exclusive unit, then put out the fuse; raise TimedOutError if they do not stop."""
+        await self._has_read.wait()
+        # A grant without an annotation is one of a unit that was annotated when it started.
+        units = {**dict.fromkeys(self._gate_files.grants(), True), **self._exclusive}
+        try:
+            async with asyncio.timeout(STOP_SEC), asyncio.TaskGroup() as tasks:
+                for unit in [unit for unit, is_exclusive in units.items() if is_exclusive]:
+                    tasks.create_task(self._stop(unit))
+        except TimeoutError:
+            raise TimedOutError("this node's units did not stop in time; it has not left") from None
+        await self._manager.stop_unit(FUSE, urgent=True)
+
+    async def _stop(self, unit: UnitName) -> None:
+        """Close the gate, then stop the unit until nothing of it is left (safety rule 2.2)."""
+        self._gate_files.remove_grant(unit)
+        while not (seen := await self._jobs.read_surely(unit)).is_gone:
+            if not seen.is_still:
+                with suppress(SynodError):  # it is read again, whatever became of the job
+                    await self._manager.stop_unit(unit, urgent=True)
+            await asyncio.sleep(RECHECK_SEC)

@@ -1,0 +1,208 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""How a machine founds a cluster, is let into one, and lets others in.
+
+What init and join tell an administrator of what the cluster cannot do yet.
+
+Which address of this machine its peers should use.
+"""
+
+import socket
+from typing import Final, Protocol
+
+from synod.agent.member.membership import Member, Membership, MembershipFiles
+from synod.base.errors import RefusedError, UsageError
+from synod.base.ids import NodeName, is_node_name
+from synod.engine.protocol.requests import Admit
+from synod.log.protocol.two_node import PAIR
+from synod.model.commands import RoleWish
+from synod.net.authority import (
+    Authority,
+    cluster_of,
+    create_authority,
+    create_key,
+    create_request,
+    fingerprint,
+    issue,
+)
+from synod.net.join import JoinReply, JoinRequest, Wish, join
+from synod.net.join import Member as WireMember
+from synod.net.keychain import found_keys
+from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save_identity
+from synod.net.tokens import hash_secret, parse_token
+
+CLUSTER_NAME_LENGTH_MAX: Final = 40
+_ROLES: Final = {"": RoleWish.AUTOMATIC, "automatic": RoleWish.AUTOMATIC, "voter": RoleWish.VOTER,
+                 "satellite": RoleWish.SATELLITE, "witness": RoleWish.WITNESS}  # fmt: skip
+FOUNDER_NOTE: Final = (
+    "Failover needs three nodes, or two and a third with --role witness, or two with fence devices for "
+    "each other: two alone cannot tell a lost node from a broken link."
+)
+WITNESS_NOTE: Final = "This witness votes as soon as there are two nodes to decide between."
+PAIR_NOTE: Final = (
+    "Two nodes are no failover pair: only one has a vote, and without it the other takes nothing over. "
+    "A third node, or one with --role witness, or a fence device on each for the other (synod.fence(5)) "
+    "makes either of them expendable."
+)
+"""Two nodes cannot take over from each other without a witness or a device (safety rule 7.4)."""
+UNHEARD_NOTE: Final = (
+    "It has not got the cluster's log yet, and starts no annotated unit until it has. "
+    "Can the other nodes reach its port? Look at: synodctl status"
+)
+_ANYWHERE = "192.0.2.1"
+"""A documentation address (RFC 5737): asking for the route to it sends nothing."""
+
+
+def found(
+    files: MembershipFiles, cluster: str, node: NodeName, address: str, port: int, log: str
+) -> Membership:
+    """Make keys for a new cluster of one node; the marker is the caller's to write."""
+    if not is_node_name(cluster) or len(cluster) > CLUSTER_NAME_LENGTH_MAX:
+        raise UsageError(f"'{cluster}' is not a cluster name; use letters, digits and hyphens")
+    authority = create_authority(cluster)
+    key = create_key()
+    certificate = issue(authority, node, create_request(node, key), (address,))
+    save_authority_key(files.keys, authority)
+    identity = TlsIdentity(authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key)
+    save_identity(files.keys, identity)
+    found_keys(files.keys)
+    who = cluster_of(authority.certificate_pem)
+    return Membership(
+        cluster=cluster, cluster_id=who.id, node=node, address=address, port=port, is_founder=True,
+        members=(Member(name=node, address=address, port=port, fingerprint=fingerprint(certificate)),),
+        log=log,
+    )  # fmt: skip
+
+
+async def ask_in(
+    files: MembershipFiles, node: NodeName, host: str, port: int, token_text: str, role: str,
+    address: str, own_port: int, log: str,
+) -> Membership:  # fmt: skip
+    """Spend a token at a member, and keep what it answers."""
+    token = parse_token(token_text)
+    key = create_key()
+    request = JoinRequest(
+        token_id=token.id, secret=token.secret, node=node, request_pem=create_request(node, key),
+        address=address, port=own_port, role="" if role == "automatic" else role, log=log,
+    )  # fmt: skip
+    reply = await join(host, port, Wish(token=token, request=request, key_pem=key))
+    return _keep(files, node, reply, key, own_port, log)
+
+
+def _keep(
+    files: MembershipFiles, node: NodeName, reply: JoinReply, key: bytes, port: int, log: str
+) -> Membership:
+    identity = TlsIdentity(
+        authority_pem=reply.authority_pem, certificate_pem=reply.certificate_pem, key_pem=key
+    )
+    save_identity(files.keys, identity)
+    if reply.authority_key_pem is not None:
+        authority = Authority(key_pem=reply.authority_key_pem, certificate_pem=reply.authority_pem)
+        save_authority_key(files.keys, authority)
+    who = cluster_of(reply.authority_pem)
+    mine = next((one for one in reply.members if one.name == node), None)
+    files.forget_log()
+    return Membership(
+        cluster=who.name, cluster_id=who.id, node=node, address=mine.address if mine else "", port=port,
+        is_founder=False,
+        members=tuple(
+            Member(
+                name=one.name,
+                address=one.address,
+                port=one.port,
+                fingerprint=one.certificate_fingerprint,
+            )
+            for one in reply.members
+        ),
+        log=log,
+        moves=reply.log_moves,
+    )  # fmt: skip
+
+
+class Admitter(Protocol):
+    """What the doorkeeper needs of the running member."""
+
+    async def admit(self, request: Admit) -> None:
+        """Commit an admission; raise SynodError with the reason."""
+
+    def members(self) -> tuple[Member, ...]:
+        """List all members, the new one included."""
+
+
+class Doorkeeper:
+    """Lets nodes in: issues the certificate, and spends the token through the log."""
+
+    def __init__(self, files: MembershipFiles, membership: Membership, admit: Admitter) -> None:
+        self._files = files
+        self._membership = membership
+        self._admit = admit
+        self._admitted: dict[tuple[str, NodeName, bytes], JoinReply] = {}
+
+    async def authorize(self, request: JoinRequest) -> JoinReply:
+        """Answer a join; the same request again gets the same answer, for its first answer may be lost."""
+        key = (request.token_id, request.node, request.request_pem)
+        if key in self._admitted:
+            return self._admitted[key]
+        if request.role not in _ROLES:
+            raise UsageError(f"'{request.role}' is not a role; use voter, satellite or witness")
+        if request.log != self._membership.log:
+            raise RefusedError(
+                f"the cluster '{self._membership.cluster}' has Log={self._membership.log}, "
+                f"and '{request.node}' has Log={request.log}: change its synod.conf and restart its agent"
+            )
+        authority = load_authority(self._files.keys)
+        if authority is None:
+            raise RefusedError("this node may not issue certificates; join by way of a voter's address")
+        certificate = issue(authority, request.node, request.request_pem, (request.address,))
+        admit = Admit(
+            token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
+            address=request.address, port=request.port, fingerprint=fingerprint(certificate),
+            role=_ROLES[request.role],
+        )  # fmt: skip
+        await self._admit.admit(admit)
+        may_vote = admit.role in (RoleWish.AUTOMATIC, RoleWish.VOTER)
+        reply = JoinReply(
+            certificate_pem=certificate, authority_pem=authority.certificate_pem,
+            authority_key_pem=authority.key_pem if may_vote else None, role=admit.role.value,
+            members=tuple(_wire(member) for member in self._admit.members()),
+            log_moves=self._membership.moves,
+        )  # fmt: skip
+        self._admitted[key] = reply
+        return reply
+
+
+def _wire(member: Member) -> WireMember:
+    return WireMember(
+        name=member.name, address=member.address, port=member.port, role="",
+        certificate_fingerprint=member.fingerprint,
+    )  # fmt: skip
+
+
+def note_of_join(membership: Membership, role: str) -> str:
+    """Return what a node that has joined is told; mostly nothing."""
+    if len(membership.members) != PAIR:
+        return ""
+    return WITNESS_NOTE if role == RoleWish.WITNESS else PAIR_NOTE
+
+
+def own_address(towards: str | None) -> str:
+    """Return the local address that packets to a host leave with; without a host, to anywhere."""
+    host = towards or _ANYWHERE
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect((host, 9))
+        except OSError:
+            address = _address_of_host_name()
+        else:
+            address = str(probe.getsockname()[0])
+    if not address or address.startswith("127.") or address == "::1":
+        raise UsageError("cannot tell which address the other nodes should use; give it with --address")
+    return address
+
+
+def _address_of_host_name() -> str:
+    try:
+        found = socket.getaddrinfo(socket.gethostname(), None, type=socket.SOCK_STREAM)
+    except OSError:
+        return ""
+    return next((str(one[4][0]) for one in found if not str(one[4][0]).startswith("127.")), "")

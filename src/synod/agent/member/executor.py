@@ -1,0 +1,155 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Effects to deeds: one line for each kind, in the order in which the node returned them."""
+
+from collections.abc import Callable
+from typing import Protocol, assert_never
+
+from synod.agent.local.activation import Doorman
+from synod.agent.local.fencer import Fencer
+from synod.agent.local.jobs import JobRunner
+from synod.agent.local.watchdog import FuseFeeder
+from synod.agent.member.log_backend import Log
+from synod.agent.member.streams import Streams
+from synod.base.ids import NodeName
+from synod.base.usec import Usec
+from synod.engine.protocol import effects
+from synod.host.journal import Journal, Priority
+from synod.host.runtime_files import GateFiles, Grant
+from synod.log.protocol.effects import Ask, Persist
+
+
+class Clients(Protocol):
+    """Whoever asked the node something."""
+
+    def answer(self, client: int, status: int, text: str) -> None:
+        """Say the last word."""
+
+    def status(self, client: int, text: str) -> None:
+        """Say what is being waited for."""
+
+    def extend(self, client: int, span: Usec) -> None:
+        """Give more time."""
+
+
+class Performer:
+    """Carries out what one node asks for."""
+
+    def __init__(
+        self,
+        *,
+        node: NodeName,
+        boot: str,
+        log: Log,
+        streams: Streams,
+        jobs: JobRunner,
+        gate_files: GateFiles,
+        journal: Journal,
+        clients: Clients,
+        doorman: Doorman,
+        fuse: FuseFeeder,
+        fencer: Fencer,
+        left: Callable[[], None],
+        log_closed: Callable[[effects.LogClosed], None],
+    ) -> None:
+        self._node = node
+        self._boot = boot
+        self._log = log
+        self._streams = streams
+        self._jobs = jobs
+        self._gate_files = gate_files
+        self._journal = journal
+        self._clients = clients
+        self._doorman = doorman
+        self._fuse = fuse
+        self._fencer = fencer
+        self._left = left
+        self._log_closed = log_closed
+
+    def perform(self, effect: effects.Effect) -> None:  # noqa: C901 (a table, one line per kind)
+        """Carry out one effect, or set it going."""
+        match effect:
+            case Persist() | Ask():
+                self._log.perform(effect)
+            case effects.Send(peer=peer, message=message):
+                self._streams.send(peer, message)
+            case effects.Connect():
+                self._streams.connect(effect)
+            case effects.Disconnect(peer=peer):
+                self._streams.disconnect(peer)
+            case effects.RunJob():
+                self._jobs.run(effect)
+            case effects.Prepare(unit=unit):
+                self._jobs.prepare(unit)
+            case effects.Look():
+                self._jobs.look(effect)
+            case effects.Reply(client=client, status=status, text=text):
+                self._clients.answer(client, status, text)
+            case effects.TurnAway():
+                self._doorman.turn_away(effect)
+            case effects.ShowStatus(client=client, text=text):
+                self._clients.status(client, text)
+            case effects.Extend(client=client, span=span):
+                self._clients.extend(client, span)
+            case effects.Report():
+                self._report(effect)
+            case effects.Left():
+                self._left()
+            case effects.LogClosed():
+                self._log_closed(effect)
+            case effects.FeedFuse(until=until):
+                self._fuse.feed(until)
+            case effects.Fence(order=order, target=target):
+                self._fencer.fence(order, target)
+            case _:
+                self._touch_files(effect)
+
+    def _touch_files(  # noqa: C901 (a table as well)
+        self,
+        effect: effects.WriteGrant
+        | effects.RemoveGrant
+        | effects.WriteUp
+        | effects.RemoveUp
+        | effects.MarkStop
+        | effects.UnmarkStop
+        | effects.WriteMemo
+        | effects.WriteLease
+        | effects.RemoveLease
+        | effects.Reincarnated,
+    ) -> None:
+        match effect:
+            case effects.WriteGrant(unit=unit, instance=instance, epoch=epoch, source=source):
+                grant = Grant(
+                    unit=unit, instance=instance, epoch=epoch, incarnation=self._boot, source=source
+                )
+                self._gate_files.write_grant(grant)
+            case effects.RemoveGrant(unit=unit):
+                self._gate_files.remove_grant(unit)
+            case effects.WriteUp(unit=unit):
+                self._gate_files.mark_up(unit)
+            case effects.RemoveUp(unit=unit):
+                self._gate_files.mark_down(unit)
+            case effects.MarkStop(unit=unit):
+                self._gate_files.mark_stop(unit)
+            case effects.UnmarkStop(unit=unit):
+                self._gate_files.unmark_stop(unit)
+            case effects.WriteMemo(unit=unit, memo=memo):
+                self._gate_files.write_memo(unit, memo)
+            case effects.WriteLease():
+                self._gate_files.write_lease()
+            case effects.RemoveLease():
+                self._gate_files.remove_lease()
+            case effects.Reincarnated(boot=boot):
+                self._boot = boot
+                self._gate_files.write_incarnation(boot)
+            case _:
+                assert_never(effect)
+
+    def _report(self, effect: effects.Report) -> None:
+        self._journal.send(
+            effect.text,
+            priority=Priority(effect.priority),
+            message_id=effect.message_id,
+            unit=effect.unit,
+            SYNOD_NODE=self._node,
+            SYNOD_REASON=effect.text,
+        )

@@ -1,0 +1,227 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Where a member's log is: on the disks of the nodes, or in an etcd.
+
+The choice is the cluster's, made when it was founded, and recorded with the membership; synod.conf(5) says
+what a new cluster is to have, and how etcd is reached.
+"""
+
+import logging
+import ssl
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Final, Protocol
+from urllib.parse import urlsplit
+
+from synod.agent.member.membership import Membership, MembershipFiles, remove_tree
+from synod.base.errors import ConfigError, StorageError
+from synod.config.schema import EMBEDDED, ETCD, Settings
+from synod.engine.fencing.lease import LeaseTiming
+from synod.engine.protocol.events import Event, Persisted, PersistFailed, SnapshotPersisted
+from synod.log.etcd.machine import EtcdLog
+from synod.log.protocol.effects import Ask, Persist
+from synod.log.protocol.events import Answered
+from synod.log.protocol.interface import LogCore
+from synod.log.protocol.membership import Configuration
+from synod.log.raft.machine import Raft
+from synod.log.runtime.clock import SystemEntropy
+from synod.log.runtime.etcd_gateway import Endpoint, Gateway
+from synod.log.runtime.writer import LogWriter, create_log
+from synod.log.wal.files import reporting
+from synod.log.wal.replay import CURE
+from synod.net.sockets import explain
+
+PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}
+
+PATIENT: Final = LeaseTiming(stop_percent=70)
+"""Leases where an etcd keeps the log. Both leaders may be lost at once, etcd's and ours, and are replaced
+one after the other: that must not stop units on nodes that live. What is left is for the orderly stop.
+"""
+
+
+_logger = logging.getLogger(__name__)
+
+
+class Log(Protocol):
+    """The open log of one member."""
+
+    @property
+    def lease(self) -> LeaseTiming:
+        """How long exclusive units go on when nobody confirms that they may."""
+
+    @property
+    def core(self) -> LogCore:
+        """What decides about it, before its first step."""
+
+    def perform(self, effect: Persist | Ask) -> None:
+        """Carry out what the core asks for; an event follows."""
+
+    async def close(self) -> None:
+        """Finish what is queued, then close."""
+
+
+def open_log(
+    settings: Settings,
+    files: MembershipFiles,
+    membership: Membership,
+    feed: Callable[[Event], None],
+    *,
+    is_new: bool,
+) -> Log:
+    """Open the log of a member; ``is_new`` if it has none yet. Raises ConfigError, StorageError."""
+    if membership.log == ETCD:
+        return LogInEtcd(settings, files, membership, feed, is_new=is_new)
+    return LogOnDisk(settings, files, membership, feed, is_new=is_new)
+
+
+def contradiction(settings: Settings, membership: Membership) -> str:
+    """Say that synod.conf wants another place for the log than the cluster has; empty when it does not."""
+    if settings.log == membership.log:
+        return ""
+    return (
+        f"synod.conf says Log={settings.log}, but the cluster '{membership.cluster}' keeps its log "
+        f"{PLACES[membership.log]}, and so does this node, until 'synodctl log migrate' moves it"
+    )
+
+
+def prefix_of(settings: Settings, membership: Membership) -> str:
+    """Return what the names of a cluster's keys begin with."""
+    return f"{settings.prefix}/{membership.cluster_id}/{membership.moves}"
+
+
+def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Gateway:
+    """Return the way to etcd; raise ConfigError when the settings do not name one that can be used."""
+    if not settings.endpoints:
+        raise ConfigError("synod.conf does not say where etcd is: set [Etcd] Endpoints=")
+    urls = [urlsplit(url) for url in settings.endpoints.split()]
+    endpoints = [Endpoint(url.hostname or "", url.port or 0) for url in urls]
+    return Gateway(endpoints, _tls_context(settings) if urls[0].scheme == "https" else None, answered)
+
+
+class LogOnDisk:
+    """This node's part of a log that the nodes keep themselves."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        files: MembershipFiles,
+        membership: Membership,
+        feed: Callable[[Event], None],
+        *,
+        is_new: bool,
+    ) -> None:
+        self.lease: Final = LeaseTiming(asked=settings.lease_usec)
+        if is_new:
+            create_log(files.log, membership.log_identity)
+        self._writer = LogWriter(
+            files.log,
+            membership.log_identity,
+            persisted=lambda seq: feed(Persisted(seq=seq)),
+            saved=lambda index: feed(SnapshotPersisted(index=index)),
+            failed=lambda seq, reason: feed(PersistFailed(seq=seq, reason=reason)),
+        )
+        founders = (membership.node,) if membership.is_founder else ()
+        self.core: Final = Raft(
+            name=membership.node,
+            entropy=SystemEntropy(),
+            timing=settings.timing(),
+            durable=self._writer.durable,
+            initial=Configuration.of(voters=founders),
+        )
+
+    def perform(self, effect: Persist | Ask) -> None:
+        """Write."""
+        assert isinstance(effect, Persist)
+        self._writer.put(effect)
+
+    async def close(self) -> None:
+        """Write what is queued, then close."""
+        await self._writer.close()
+
+
+class LogInEtcd:
+    """This node's way to a log that an etcd keeps, and its own record of it."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        files: MembershipFiles,
+        membership: Membership,
+        feed: Callable[[Event], None],
+        *,
+        is_new: bool,
+    ) -> None:
+        self.lease: Final = replace(PATIENT, asked=settings.lease_usec)
+        self._gateway = open_gateway(settings, feed)
+        self._record = _open_record(files, membership, feed, is_new=is_new)
+        self.core: Final = EtcdLog(
+            name=membership.node,
+            prefix=prefix_of(settings, membership),
+            entropy=SystemEntropy(),
+            is_new=is_new and membership.is_founder,
+            durable=self._record.durable if self._record is not None else None,
+        )
+
+    def perform(self, effect: Persist | Ask) -> None:
+        """Ask, or write."""
+        if isinstance(effect, Ask):
+            self._gateway.ask(effect)
+        elif self._record is not None:
+            self._record.put(effect)
+
+    async def close(self) -> None:
+        """Hang up, and write what is queued."""
+        await self._gateway.stop()
+        if self._record is not None:
+            await self._record.close()
+
+
+def _open_record(
+    files: MembershipFiles, membership: Membership, feed: Callable[[Event], None], *, is_new: bool
+) -> LogWriter | None:
+    """Open what this node has read of the log; None if nothing can be kept.
+
+    Whatever is of no use gives way to a new one: etcd has it all.
+    """
+
+    def failed(seq: int, reason: str) -> None:
+        _logger.warning("This node keeps no record of the log any more: %s", reason)
+        feed(PersistFailed(seq=seq, reason=reason))
+
+    identity = membership.record_identity
+    opened = partial(
+        LogWriter,
+        files.record,
+        identity,
+        persisted=lambda seq: None,
+        saved=lambda index: feed(SnapshotPersisted(index=index)),
+        failed=failed,
+    )
+    if files.record.exists() and not is_new:
+        try:
+            return opened()
+        except StorageError as error:
+            fault = str(error).removesuffix(f"; {CURE}")
+            _logger.warning("This node begins without its record of the log: %s", fault)
+    try:
+        with reporting(f"beginning '{files.record}' anew"):
+            remove_tree(files.record)
+            create_log(files.record, identity)
+        return opened()
+    except StorageError as error:
+        _logger.warning("This node keeps no record of the log: %s", error)
+        return None
+
+
+def _tls_context(settings: Settings) -> ssl.SSLContext:
+    """Trust what is configured, or what this machine trusts; raise ConfigError with the file at fault."""
+    file = settings.trusted_certificate_file
+    try:
+        context = ssl.create_default_context(cafile=file or None)
+        file = settings.certificate_file
+        if file:
+            context.load_cert_chain(file, settings.key_file or None)
+    except OSError as error:
+        text = f"'{file}', which synod.conf names for etcd, cannot be used: {explain(error)}"
+        raise ConfigError(text) from None
+    return context

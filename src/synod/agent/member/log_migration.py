@@ -1,0 +1,230 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The way of a cluster's log from its nodes into an etcd, or back, while units run (synodctl log migrate).
+
+An entry closes the old log; nothing takes effect after it. Whoever applies it has the state with which the
+new log begins, so nothing is lost. What follows depends on the direction; no node waits for another:
+
+- Into etcd: the first node writes that state there. All others look there twice a second, so one
+  that has missed the entry follows as well; the old log may have no majority any more.
+- Out of etcd: each node writes it to its own disk, the same on all. The entry stays in etcd for whoever
+  comes late.
+
+Then the agent executes itself anew, which units survive as they do any restart of it. A log that has moved
+gets another name in etcd each time, so that what an earlier stay has left is not taken for the present.
+"""
+
+import asyncio
+import contextlib
+import logging
+import shutil
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from synod.agent.member.log_backend import PLACES, open_gateway, prefix_of
+from synod.agent.member.membership import Membership, MembershipFiles
+from synod.base.codec import MalformedError
+from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, SynodError
+from synod.base.ids import NodeName
+from synod.config.schema import EMBEDDED, ETCD, Settings
+from synod.engine.protocol.effects import LogClosed
+from synod.log.etcd.keys import Anchor, Keys, encode_value, end_of
+from synod.log.etcd.requests import TXN, Json, is_created_at, put, read, txn
+from synod.log.etcd.responses import Answer, read_answer
+from synod.log.etcd.timing import PART_BYTES_MAX, PATIENCE_USEC
+from synod.log.protocol.effects import Ask, Persist
+from synod.log.protocol.entries import HardState
+from synod.log.protocol.events import Answered, Outcome
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Snapshot, encode_snapshot
+from synod.log.runtime.writer import create_log
+from synod.log.wal import snapshots
+from synod.log.wal.files import reporting
+from synod.log.wal.wal import FILE, Wal
+
+LOOK_SEC: Final = 0.5
+"""Between two looks of a node that is ready to move."""
+
+_logger = logging.getLogger(__name__)
+
+
+class Etcd:
+    """Questions to etcd, each with an answer to wait for."""
+
+    def __init__(self, settings: Settings) -> None:
+        """Prepare; raise ConfigError when the settings do not say how to reach it."""
+        self._gateway = open_gateway(settings, self._answered)
+        self._waiting: dict[int, asyncio.Future[Answered]] = {}
+        self._count = 0
+
+    async def ask(self, *then: Json, when: tuple[Json, ...] = ()) -> Answer:
+        """Do all of it if ``when`` holds, as one step; raise NotQuorateError when etcd does not say so."""
+        self._count += 1
+        answer: asyncio.Future[Answered] = asyncio.get_running_loop().create_future()
+        self._waiting[self._count] = answer
+        question = txn(*then, when=when)
+        self._gateway.ask(Ask(call=self._count, path=TXN, body=question, patience=PATIENCE_USEC))
+        answered = await answer
+        if answered.status is not Outcome.DONE:
+            raise NotQuorateError(f"etcd: {answered.body.get('message')}")
+        try:
+            return read_answer(answered.body)
+        except MalformedError as error:
+            raise IndefiniteError(f"etcd's answer is not understood: {error}") from None
+
+    async def close(self) -> None:
+        """Hang up; nobody waits any more."""
+        await self._gateway.stop()
+
+    def _answered(self, event: Answered) -> None:
+        waiting = self._waiting.pop(event.call, None)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(event)
+
+
+class Migration:
+    """One node's part in it."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        files: MembershipFiles,
+        membership: Membership,
+        moved: Callable[[Membership], None],
+    ) -> None:
+        """Begin with run(); ``moved`` is told what this node's membership is once the log has moved."""
+        self._moved = moved
+        self._settings = settings
+        self._files = files
+        self._membership = membership
+        self._next = replace(membership, is_founder=False, moves=membership.moves + 1)
+        prefix = prefix_of(settings, self._next)
+        self._keys = Keys(prefix)
+        self._ready = f"{prefix}/ready/"
+        self._is_ready = settings.log != membership.log
+        self._etcd: Etcd | None = None
+        self._closed: LogClosed | None = None
+        self._is_closed = asyncio.Event()
+
+    def closed(self, effect: LogClosed) -> None:
+        """Take the state with which the new log begins."""
+        self._closed = effect
+        self._is_closed.set()
+
+    async def run(self) -> None:
+        """Wait until the log has moved, however long."""
+        trouble = ""
+        try:
+            while True:
+                try:
+                    log = await self._try_to_move()
+                except SynodError as error:
+                    log = ""
+                    if str(error) != trouble:
+                        _logger.warning("The log cannot move, retrying: %s", error)
+                    trouble = str(error)
+                if log:
+                    return self._moved(replace(self._next, log=log))
+                await self._pause()
+        finally:
+            if self._etcd is not None:
+                await self._etcd.close()
+
+    async def _try_to_move(self) -> str:
+        """Return who keeps the log now, if that has changed."""
+        if self._closed is not None:
+            await self._begin(self._closed)
+            return self._closed.successor
+        return ETCD if self._is_ready and await self._look() else ""
+
+    async def _pause(self) -> None:
+        """Wait until something may have changed: for who is not ready only the entry changes anything."""
+        if self._closed is not None:
+            await asyncio.sleep(LOOK_SEC)
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LOOK_SEC if self._is_ready else None):
+                await self._is_closed.wait()
+
+    def _reach(self) -> Etcd:
+        if self._etcd is None:
+            self._etcd = Etcd(self._settings)
+        return self._etcd
+
+    async def _look(self) -> bool:
+        """Say that this node is ready; return whether the new log is in etcd already."""
+        ready = put(f"{self._ready}{self._membership.node}")
+        answer = await self._reach().ask(ready, read(self._keys.anchor))
+        return bool(answer.pairs)
+
+    # What an administrator asks for
+
+    async def require_ready(self, nodes: Sequence[NodeName]) -> str:
+        """Return where the log would move; raise RefusedError with the first reason why it cannot."""
+        here, there = self._membership.log, self._settings.log
+        if not self._is_ready:
+            other = ETCD if here == EMBEDDED else EMBEDDED
+            raise RefusedError(
+                f"the log is {PLACES[here]}, as synod.conf says; to move it set Log={other} on every node, "
+                "and restart the agents one after the other"
+            )
+        before = await self._signs()
+        await asyncio.sleep(3 * LOOK_SEC)
+        after = await self._signs()
+        for name in nodes:
+            if after.get(name, 0) <= before.get(name, 0):
+                raise RefusedError(
+                    f"'{name}' is not ready: set Log={there} and the section [Etcd] in its synod.conf as "
+                    "here, restart its agent, and see that it reaches etcd"
+                )
+        return there
+
+    async def _signs(self) -> dict[str, int]:
+        """Return how often each node has said that it is ready."""
+        answer = await self._reach().ask(read(self._ready, end_of(self._ready)))
+        return {pair.key.removeprefix(self._ready): pair.version for pair in answer.pairs}
+
+    # The beginning of the new log
+
+    async def _begin(self, closed: LogClosed) -> None:
+        if closed.successor == ETCD:
+            await self._begin_in_etcd(closed)
+        else:
+            await asyncio.to_thread(self._begin_on_disk, closed)
+
+    async def _begin_in_etcd(self, closed: LogClosed) -> None:
+        """Write the state there, unless another node was first."""
+        etcd, keys = self._reach(), self._keys
+        # Its revision gives the pieces a name that no other node uses.
+        mine = await etcd.ask(put(f"{self._ready}{self._membership.node}"), read(keys.anchor))
+        if mine.pairs:
+            return
+        data, is_first = encode_snapshot(_snapshot(closed, Configuration())), is_created_at(keys.anchor, 0)
+        for number, begin in enumerate(range(0, len(data), PART_BYTES_MAX)):
+            piece = put(f"{keys.parts(mine.revision)}{number:04x}", data[begin : begin + PART_BYTES_MAX])
+            await etcd.ask(piece, when=(is_first,))
+        anchor = Anchor(revision=mine.revision, batches=0, index=closed.index, base=closed.term)
+        await etcd.ask(put(keys.anchor, encode_value(anchor)), when=(is_first,))
+
+    def _begin_on_disk(self, closed: LogClosed) -> None:
+        """Write a log that begins after the state; what an earlier attempt has left is removed."""
+        directory = self._files.log
+        with reporting(f"removing '{directory}'"):
+            if directory.exists():
+                shutil.rmtree(directory)
+        owner = self._membership.log_identity
+        create_log(directory, owner)
+        snapshot = _snapshot(closed, Configuration.of(voters=closed.voters))
+        first = Persist(seq=1, hard_state=HardState(term=closed.term), truncate_from=None, entries=())
+        wal, _ = Wal.open(directory / FILE, owner)
+        with wal:
+            wal.append([first])
+            snapshots.stage(directory / FILE, owner, snapshot)
+            wal.begin_after(snapshot)
+
+
+def _snapshot(closed: LogClosed, members: Configuration) -> Snapshot:
+    """Nothing is repeated over the move, for every agent begins anew: no request has to be remembered."""
+    return Snapshot(
+        index=closed.index, term=closed.term, configuration=members, requests=(), state=closed.state
+    )

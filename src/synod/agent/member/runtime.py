@@ -1,0 +1,287 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""One running membership: the node, its log, its streams and its host, put together and taken apart."""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final
+
+from synod.agent.local.clock import Nap
+from synod.agent.local.fencer import Fencer
+from synod.agent.local.unit_monitor import Surroundings
+from synod.agent.local.watchdog import Backstop, FuseFeeder
+from synod.agent.member.enrollment import Doorkeeper
+from synod.agent.member.executor import Clients, Performer
+from synod.agent.member.gossip import Gossiper, KeyBearer, facts_of_host
+from synod.agent.member.link_monitor import OwnLink
+from synod.agent.member.log_backend import Log
+from synod.agent.member.log_migration import Migration
+from synod.agent.member.membership import Member, Membership, MembershipFiles
+from synod.agent.member.streams import Streams
+from synod.base.errors import IndefiniteError, NotQuorateError, RefusedError, StorageError, SynodError
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
+from synod.base.usec import Usec
+from synod.engine.node import Node
+from synod.engine.protocol.effects import Effect
+from synod.engine.protocol.events import Asked, ClientGone, Event, Forged, Tick
+from synod.engine.protocol.requests import Admit, Request
+from synod.host.journal import Journal
+from synod.host.runtime_files import GateFiles
+from synod.log.protocol.effects import Role
+from synod.log.runtime.clock import now
+from synod.log.runtime.host import Host
+from synod.model.commands import NodeState
+from synod.net.join import JoinService
+from synod.net.keychain import Keychain
+from synod.net.keys import load_identity
+
+GUARD_SEC: Final = 0.5
+"""Between looks at the gates; a start that is quicker shows itself as a copy without a grant."""
+REFRESH_SEC: Final = 2.0
+"""Between looks whether the members on disk are those of the log."""
+
+_logger = logging.getLogger(__name__)
+
+
+class RunningMember:
+    """A member of a cluster, from start() to stop()."""
+
+    def __init__(
+        self,
+        *,
+        membership: Membership,
+        files: MembershipFiles,
+        boot: str,
+        is_booting: bool,
+        gate_files: GateFiles,
+        surroundings: Surroundings,
+        journal: Journal,
+        clients: Clients,
+        left: Callable[[], None],
+        log: Log,
+        migration: Migration,
+    ) -> None:
+        """Put it together; what ``log`` says comes by way of feed()."""
+        self.membership = membership
+        self._files, self._gate_files = files, gate_files
+        self._clients, self._surroundings = clients, surroundings
+        self._count, self._rows_seen = 0, 0
+        self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
+        self._registered = asyncio.Event()
+        self._files_nap, self._members_nap = Nap(GUARD_SEC), Nap(REFRESH_SEC)
+        identity = load_identity(files.keys)
+        boot = gate_files.incarnation(boot)
+        self._log, self._migration = log, migration
+        self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
+        join = JoinService(identity.authority_pem, Doorkeeper(files, membership, self).authorize)
+        others = tuple(member for member in membership.members if member.name != membership.node)
+        self._streams = Streams(identity, others, join, self.feed, lambda: not node.desk.is_registered)
+        keychain = Keychain(files.keys, membership.cluster_id)
+        self._keys = KeyBearer(membership.node, keychain, self._streams.offer_keys)
+        self._gossiper = Gossiper(
+            node=membership.node,
+            keys=self._keys,
+            heard=self._streams.heard,
+            feed=self.feed,
+            journal=journal,
+            facts=facts_of_host(),
+        )
+        self._streams.watch = self._gossiper
+        self._own_link = OwnLink(membership.address, self._gossiper.own_link_changed)
+        self._fencer = Fencer(self.feed, journal)
+        performer = Performer(
+            node=membership.node,
+            boot=boot,
+            log=log,
+            streams=self._streams,
+            jobs=surroundings.jobs,
+            gate_files=gate_files,
+            journal=journal,
+            clients=self,
+            doorman=surroundings.doorman,
+            fuse=FuseFeeder(surroundings.manager, Backstop()),
+            fencer=self._fencer,
+            left=left,
+            log_closed=migration.closed,
+        )
+        self._host = Host[Event, Effect](node, performer.perform, Tick())
+        self._tasks: list[asyncio.Task[None]] = []
+
+    def _make_node(self, boot: str, gate_files: GateFiles, *, is_booting: bool) -> Node:
+        """Start from what is durable; gates that an earlier incarnation left open are closed."""
+        grants = gate_files.grants()
+        for unit, one in grants.items():
+            if one is None or one.incarnation != boot:
+                gate_files.remove_grant(unit)
+        gate_files.take_over()
+        return Node(
+            name=self.membership.node,
+            boot=boot,
+            agent=now(),
+            ledger=self._log.core,
+            lease=self._log.lease,
+            is_booting=is_booting,
+            gates={unit: one.epoch for unit, one in grants.items() if one and one.incarnation == boot},
+            up_files=gate_files.up_units(),
+            stops=gate_files.stops(),
+            memos=gate_files.memos(),
+        )
+
+    def start(self, address: str = "") -> None:
+        """Listen and begin; raise SynodError when the port is taken."""
+        self._gossiper.start(address, self.membership.port)
+        self._streams.start(address, self.membership.port)
+        loop = asyncio.get_running_loop()
+        work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
+        self._tasks = [loop.create_task(one) for one in work]
+
+    async def stop(self) -> None:
+        """Stop; what is queued is written and sent first."""
+        self._host.close()
+        self._gossiper.stop()
+        for task in self._tasks:
+            task.cancel()
+        await self._log.close()
+        await self._streams.stop()
+
+    def feed(self, event: Event) -> None:
+        """Let the node digest an event."""
+        self._host.feed(event)
+        self._files_nap.stir()
+        self._members_nap.stir()
+        if self.node.desk.is_registered:
+            self._registered.set()
+        rows = self.node.state.rows
+        if len(rows) != self._rows_seen:  # rows are never removed
+            self._rows_seen = len(rows)
+            self._surroundings.mention(rows)
+
+    async def catch_up(self, seconds: float) -> bool:
+        """Wait until this node has the log up to its own registration; return whether it has by then."""
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._registered.wait(), seconds)
+        return self._registered.is_set()
+
+    async def require_ready_to_move(self) -> str:
+        """Return where the log can move now; raise RefusedError with the first reason why it cannot."""
+        nodes = [name for name, row in self.node.state.nodes.items() if row.state is not NodeState.LEFT]
+        for name, is_there in self._others().items():
+            if name in nodes and not is_there:
+                raise RefusedError(f"'{name}' is not there: it has to move too; switch it on, or remove it")
+        return await self._migration.require_ready(nodes)
+
+    # Questions from inside the agent
+
+    async def ask(self, request: Request) -> tuple[int, str]:
+        """Ask the node and wait for its answer: exit status and text."""
+        self._count -= 1
+        number = self._count
+        answered: asyncio.Future[tuple[int, str]] = asyncio.get_running_loop().create_future()
+        self._asked[number] = answered
+        try:
+            self.feed(Asked(client=number, request=request))
+            return await answered
+        finally:
+            del self._asked[number]
+            if not answered.done() or answered.cancelled():
+                self.feed(ClientGone(client=number))
+
+    def answer(self, client: int, status: int, text: str) -> None:
+        """Pass an answer on to whoever asked."""
+        if client >= 0:
+            self._clients.answer(client, status, text)
+        elif client in self._asked and not self._asked[client].done():
+            self._asked[client].set_result((status, text))
+
+    def status(self, client: int, text: str) -> None:
+        """Pass on what is being waited for."""
+        if client >= 0:
+            self._clients.status(client, text)
+
+    def extend(self, client: int, span: Usec) -> None:
+        """Pass on more time."""
+        if client >= 0:
+            self._clients.extend(client, span)
+
+    @property
+    def gossip(self) -> dict[str, int | dict[str, int]]:
+        """Figures of gossip, for admins."""
+        return self._gossiper.figures
+
+    # Letting nodes in
+
+    async def admit(self, request: Admit) -> None:
+        """Commit an admission; raise SynodError with the reason."""
+        status, text = await self.ask(request)
+        if status:
+            raise as_error(status, text)
+
+    def members(self) -> tuple[Member, ...]:
+        """List all members as the log has them."""
+        return tuple(
+            Member(name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint)
+            for row in self.node.state.nodes.values()
+        )
+
+    def _keep_keys(self) -> None:
+        """Replace the gossip key after a removal, while this node leads (safety rule 4.6)."""
+        names = tuple(self.node.state.nodes)
+        self._keys.renew(names, self.node.state.removal)
+        self._keys.retire(names)
+
+    def _others(self) -> dict[NodeName, bool]:
+        """Say of every other member whether it is there for certain."""
+        desk = self.node.desk
+        return {
+            name: row.state is NodeState.ONLINE and name in desk.connected
+            for name, row in desk.state.nodes.items()
+            if name != desk.me
+        }
+
+    async def _keep_files(self) -> None:
+        """Undo what somebody else writes into the agent's own directory; what was started by it is rogue."""
+        trouble = ""
+        while True:
+            await self._files_nap.take()
+            try:
+                for text in self._gate_files.mend():
+                    self.feed(Forged(text=text))
+            except StorageError as error:
+                if str(error) != trouble:
+                    _logger.warning("Cannot look after the gates, retrying: %s", error)
+                trouble = str(error)
+
+    async def _keep_members(self) -> None:
+        """Keep the members on disk, for the next start, and drop streams of who is none any more.
+
+        What this node answers for is watched even when its annotation is gone.
+        """
+        saved, seen = self.membership, (0, 0)
+        while True:
+            await self._members_nap.take()
+            if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
+                seen = news  # else nothing has changed, and to find that out takes a look at every unit
+                self._surroundings.accompany(self.node.charges)
+            members = self.members()
+            self._fencer.members_are(self._others())
+            if not self.node.desk.is_registered:
+                continue
+            self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
+            if self.node.ledger.role is Role.LEADER:
+                self._keep_keys()
+            if members != saved.members:
+                self._streams.keep_only([member.name for member in members])
+                saved = replace(saved, members=members)
+                self._files.save(saved)
+
+
+def as_error(status: int, text: str) -> SynodError:
+    """Turn an answer into the error that it stands for."""
+    if status == ExitStatus.NOT_QUORATE:
+        return NotQuorateError(text)
+    if status in (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT):
+        return IndefiniteError(text)
+    return RefusedError(text)

@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl apply``: installs unit files on this node in one step, if all is as it was when planned.
+
+PID 1 reads unit files only when it is told to, so that one reload makes all of them count at once. What goes
+wrong before leaves the old ones in place.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import click
+
+from synod.base.errors import RefusedError, StalePlanError, SynodError
+from synod.cli.common.options import Session, json_option, pass_session, talk_options
+from synod.cli.verbs.plan import Proposal, propose
+from synod.host.paths import Paths
+
+_MODE = 0o644
+_DIRECTORY_MODE = 0o755
+
+
+@click.command()
+@click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
+@click.option("--plan-id", metavar="ID", default=None, help="Refuse when this plan is not valid any more.")
+@talk_options
+@json_option
+@pass_session
+def apply(session: Session, files: tuple[Path, ...], plan_id: str | None) -> None:
+    """Install unit files on this node, if nothing has changed since they were planned."""
+    found = propose(session, files)
+    directory = Paths.from_environment().local_units
+    new = {directory / path: data for path, data in found.files.items() if _read(directory / path) != data}
+    if new and plan_id not in (None, found.plan_id):
+        raise StalePlanError(
+            "the plan is stale, and nothing was changed: the cluster or the files are not what they were; "
+            "look again with: synodctl plan"
+        )
+    links = [path for path in new if path.is_symlink()]
+    if links:
+        raise RefusedError(f"'{links[0]}' is a symbolic link, perhaps of a masked unit; remove it first")
+    if new:
+        _install(session, new)
+    differing = _differing(found)
+    if session.output.is_json:
+        names = [str(path) for path in new]
+        session.output.data({"changed": bool(new), "files": names, "differing": differing})
+        return
+    for path in new:
+        session.output.line(f"{path} is installed.")
+    if not new:
+        session.output.line("Nothing has changed: the files are installed already.")
+    for unit, nodes in differing.items():
+        session.output.line(
+            f"{', '.join(nodes)}: another annotation of {unit}; install the files there as well, or let "
+            f"this one count with: synodctl adopt {unit} --from {found.here}"
+        )
+
+
+def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
+    """Name the nodes that have another annotation of a unit than the files give it."""
+    state = found.state
+    nodes = {
+        one.unit: [name for name, text in sorted(state.rows[one.unit].reports.items())
+                   if name != found.here and not state.specs.is_same(text, one.spec)]
+        for one in found.edits
+        if one.spec is not None and one.unit in state.rows
+    }  # fmt: skip
+    return {unit: names for unit, names in nodes.items() if names}
+
+
+def _install(session: Session, files: Mapping[Path, bytes]) -> None:
+    """Replace files and let PID 1 read them; put the old ones back when it definitely does not."""
+    old = {path: _read(path) for path in files}
+    try:
+        for path, data in files.items():
+            path.parent.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
+            _write(_beside(path), data)
+        for path in files:
+            _beside(path).replace(path)
+        session.change("daemon-reload", {})
+    except (OSError, SynodError) as error:
+        if isinstance(error, OSError) or error.is_definite:
+            for path, before in old.items():
+                _restore(path, before)
+        raise
+
+
+def _restore(path: Path, data: bytes | None) -> None:
+    _beside(path).unlink(missing_ok=True)
+    if data is None:
+        path.unlink(missing_ok=True)
+    elif _read(path) != data:
+        _write(_beside(path), data)
+        _beside(path).replace(path)
+
+
+def _beside(path: Path) -> Path:
+    """Name a file that systemd does not read."""
+    return path.with_name(f".{path.name}.new")
+
+
+def _write(path: Path, data: bytes) -> None:
+    with path.open("wb") as file:
+        os.fchmod(file.fileno(), _MODE)
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def _read(path: Path) -> bytes | None:
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None

@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What ``synodctl why --at`` tells: where a unit was placed at another time, as the log of this node has it.
+
+The log's own rules apply its entries again. Readiness travels past the log, so that a unit was placed does
+not say that it was up. The agent is asked for nothing but how far the cluster has agreed.
+"""
+
+import re
+import time
+from base64 import b64encode
+from pathlib import Path
+
+from synod.base.errors import NoSuchObjectError, SynodError, UsageError
+from synod.base.ids import Index, UnitName
+from synod.base.usec import USEC_PER_SEC, parse_span
+from synod.cli.common.options import Session
+from synod.cli.verbs.unit import an_object
+from synod.host.paths import Paths
+from synod.importers.cib.parse.dates import read_moment
+from synod.log.wal.inspect import look_back
+from synod.log.wal.times import moment_of, show
+from synod.log.wal.wal import FILE
+from synod.model.snapshot import encode_state
+from synod.model.state import ClusterState
+from synod.planner.units.constraints import stands_in_the_way
+from synod.planner.units.placer import Board
+from synod.planner.whatif.blockers import whereabouts
+from synod.planner.whatif.explain import as_data
+
+_ENTRY = re.compile(r"\d{1,8}", re.ASCII)
+
+
+def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
+    """Answer as the agent answers ``why``, for another time."""
+    paths = Paths.from_environment()
+    log = next((path / FILE for path in (paths.log, paths.record) if (path / FILE).exists()), None)
+    if log is None:
+        raise NoSuchObjectError("this node keeps no log; ask on a member of the cluster")
+    past = look_back(log, parse_when(when), _agreed(session))
+    row = past.state.rows.get(unit)
+    if row is None:
+        raise NoSuchObjectError(f"after entry {past.entry}, {past.state.absence(unit)}")
+    table = Board(past.state, whereabouts(past.state, unit)).weigh(row)
+    homes = [f"{grant.node}{_since(log, grant.epoch)}" for _, grant in sorted(row.grants.items())]
+    return {
+        "unit": unit,
+        "entry": past.entry,
+        "text": f"After entry {past.entry}{_since(log, past.entry, '')}: {_text(past.state, unit, homes)}",
+        "nodes": {
+            name: {**as_data(score), "placed": row.grant_on(name) is not None}
+            for name, score in table.items()
+        },
+        "state": b64encode(encode_state(past.state)).decode("ascii"),
+    }
+
+
+def _since(log: Path, entry: int, word: str = "since ") -> str:
+    """Say when an entry came, in brackets, if that is known."""
+    moment = moment_of(log, entry)
+    return f" ({word}{show(moment)})" if moment is not None else ""
+
+
+def parse_when(text: str) -> Index | float:
+    """Read the number of an entry, a time, or a span ago such as -15min; raise UsageError."""
+    if _ENTRY.fullmatch(text):
+        return Index(int(text))
+    if text.startswith("-"):
+        try:
+            return time.time() - parse_span(text[1:]) / USEC_PER_SEC
+        except ValueError as error:
+            raise UsageError(str(error)) from None
+    moment = read_moment(text)
+    if moment is None:
+        raise UsageError(f"'{text}' is no time; write for example '2026-12-18 15:04', -15min, or an entry")
+    return moment.timestamp()
+
+
+def _agreed(session: Session) -> int:
+    """Ask how far the cluster has agreed; without an agent the log has to know."""
+    try:
+        applied = an_object(session.inquire("status").data).get("applied_index")
+    except SynodError:
+        return 0
+    return applied if isinstance(applied, int) else 0
+
+
+def _text(state: ClusterState, unit: UnitName, homes: list[str]) -> str:
+    row = state.rows[unit]
+    if homes:
+        return f"{unit} is placed on {', '.join(homes)}"
+    if row.spec is not None and not row.spec.is_exclusive:
+        return f"{unit} may run on every node that has it"
+    if row.desired is None and row.spec is not None:
+        return f"nobody has asked for {unit} yet"
+    return stands_in_the_way(state, unit) or f"{unit} has no place"

@@ -1,0 +1,117 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl import``: takes over what another cluster manager was told; asks no agent."""
+
+from collections.abc import Mapping
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
+from synod.importers.cib.load import load_file
+
+if TYPE_CHECKING:  # each way needs a half of the program only
+    from synod.importers.cib.answer import Answer
+    from synod.importers.cib.translate.translation import Translation
+
+
+@click.group("import")
+def take_over() -> None:
+    """Take over the configuration of another cluster manager."""
+
+
+@take_over.command()
+@click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
+@click.option("--plan", "plans", is_flag=True, help="Print what Pacemaker would do, and translate nothing.")
+@click.option("--now", metavar="TIME", default="", help="Read the file as of this time.")
+@click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
+              help="Write the drop-ins below this directory.")  # fmt: skip
+@quiet_option
+@json_option
+@no_pager_option
+@pass_session
+def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None) -> None:
+    """Turn a CIB of Pacemaker into annotated drop-ins, and say what has no counterpart."""
+    loaded = load_file(file, now)
+    if plans:
+        from synod.importers.cib.answer import answer
+        from synod.planner.pacemaker.schedule import plan
+
+        found = answer(loaded, plan(loaded.cluster))
+        if session.output.is_json:
+            session.output.data(found)
+        else:
+            _show(session, found)
+        return
+    from synod.importers.cib.translate.annotate import translate
+
+    _write(session, file, translate(loaded), target)
+
+
+def _show(session: Session, found: "Answer") -> None:
+    """Print a plan for people."""
+    rows = [
+        (name, node, role.lower())
+        for name, places in found["resources"].items()
+        for node, role in places or [["", "stopped"]]
+    ]
+    session.output.table(("RESOURCE", "NODE", "ROLE"), sorted(rows), "resource")
+    for node in found["fenced"]:
+        session.output.line(f"{node} would be fenced.")
+
+
+def _write(session: Session, file: Path, translation: "Translation", target: Path | None) -> None:
+    """Print what a CIB becomes."""
+    dropped = translation.dropped
+    data = {"commands": translation.commands, "dropped": [asdict(one) for one in dropped]}
+    lines = [_remark(file, one.line, "dropped", one.what, one.hint) for one in dropped]
+    _deliver(session, translation.files(), data, [*translation.commands, *lines], target)
+
+
+@take_over.command()
+@click.argument("directory", metavar="DIR", type=click.Path(path_type=Path))
+@click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
+              help="Write the unit files below this directory.")  # fmt: skip
+@quiet_option
+@json_option
+@no_pager_option
+@pass_session
+def fleet(session: Session, directory: Path, target: Path | None) -> None:
+    """Turn units with [X-Fleet] sections into annotated ones, and say what is not the same."""
+    from synod.importers.fleet.annotate import translate
+    from synod.importers.fleet.directory import read_directory
+
+    found = translate(read_directory(directory))
+    remarks = {"changed": found.changed, "dropped": found.dropped}
+    data = {"commands": found.commands} | {word: list(map(asdict, ones)) for word, ones in remarks.items()}
+    told = [(word, one) for word, ones in remarks.items() for one in ones]
+    lines = [_remark(one.file, one.line, word, one.what, one.hint) for word, one in told]
+    _deliver(session, found.files, data, [*found.commands, *lines], target)
+
+
+def _remark(file: Path | str, line: int, word: str, what: str, hint: str) -> str:
+    return f"{file}:{line}: {word}: {what}{f'; {hint}' if hint else ''}"
+
+
+def _deliver(
+    session: Session,
+    files: Mapping[str, str],
+    data: Mapping[str, object],
+    lines: list[str],
+    target: Path | None,
+) -> None:
+    """Print files and what else there is to say, or write the files and print the rest."""
+    for path, text in files.items() if target is not None else ():
+        place = (target or Path()) / path
+        place.parent.mkdir(parents=True, exist_ok=True)
+        place.write_text(text)
+    if session.output.is_json:
+        session.output.data({"files": files, **data})
+        return
+    for path, text in files.items():
+        session.output.line(f"# /{path}")
+        for line in text.splitlines() if target is None else ():
+            session.output.line(line)
+    for line in lines:
+        session.output.line(line)

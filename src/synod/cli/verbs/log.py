@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl log``: the log in which the cluster's decisions are, as it lies on a disk."""
+
+from dataclasses import asdict
+from pathlib import Path
+
+import click
+
+from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
+from synod.cli.verbs.migrate import migrate
+from synod.host.paths import Paths
+from synod.log.wal import inspect
+from synod.log.wal.wal import FILE
+
+file_argument = click.argument("file", required=False, metavar="[FILE]", type=click.Path(path_type=Path))
+
+
+@click.group()
+def log() -> None:
+    """Look at the log in which the cluster's decisions are, or move it."""
+
+
+log.add_command(migrate)
+
+
+@log.command()
+@file_argument
+@quiet_option
+@json_option
+@no_pager_option
+@pass_session
+def check(session: Session, file: Path | None) -> None:
+    """Read a log and its snapshot to their ends, and say whether anything is lost."""
+    path = file or _own_log()
+    found = inspect.check(path)
+    if session.output.is_json:
+        session.output.data(_data(path, found))
+    else:
+        session.output.fields(_fields(path, found))
+
+
+@log.command()
+@file_argument
+@quiet_option
+@json_option
+@no_pager_option
+@pass_session
+def dump(session: Session, file: Path | None) -> None:
+    """Print what a log holds, write by write."""
+    facts = inspect.dump(file or _own_log())
+    if session.output.is_json:
+        session.output.data([fact.data for fact in facts])
+        return
+    for fact in facts:
+        session.output.line(fact.text)
+
+
+def _own_log() -> Path:
+    return Paths.from_environment().log / FILE
+
+
+def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...]:
+    hard, first = found.hard_state, found.base + 1
+    entries = f"{first} to {found.base + found.entries}" if found.entries else f"none from {first} on"
+    return (
+        ("Log", path),
+        ("Node", found.identity.node),
+        ("Cluster", found.identity.cluster),
+        ("Term", f"{hard.term}, vote for {hard.vote}" if hard.vote else f"{hard.term}, no vote"),
+        ("Entries", f"{entries}, committed up to {hard.commit}"),
+        ("Size", f"{found.bytes} bytes in {found.frames} writes"),
+        ("Incomplete", f"{found.torn_bytes} bytes of a last write that nobody relies on"
+         if found.torn_bytes else "no"),
+        ("Snapshot", _snapshot(found)),
+    )
+
+
+def _snapshot(found: inspect.Summary) -> str:
+    if found.snapshot is None or found.state is None:
+        return "none, and none is missing"
+    text = (f"up to entry {found.snapshot.index}, {len(found.snapshot.state)} bytes (nodes: "
+            f"{len(found.state.nodes)}, units: {len(found.state.rows)})")
+    follows = "goes on" if found.snapshot.index == found.base else "is about to begin anew"
+    return f"{text}; the log {follows} after it"
+
+
+def _data(path: Path, found: inspect.Summary) -> dict[str, object]:
+    snapshot, state, hard = found.snapshot, found.state, found.hard_state
+    return {
+        "file": str(path), **asdict(found.identity), "term": hard.term, "vote": hard.vote,
+        "committed": hard.commit, "after": found.base, "entries": found.entries, "bytes": found.bytes,
+        "torn_bytes": found.torn_bytes,
+        "snapshot": None if snapshot is None or state is None else {
+            "index": snapshot.index, "term": snapshot.term, "bytes": len(snapshot.state),
+            "voters": snapshot.configuration.voters, "learners": snapshot.configuration.learners,
+            "nodes": len(state.nodes), "units": len(state.rows),
+        },
+    }  # fmt: skip

@@ -1,0 +1,39 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl log migrate``: the way of the log into an etcd, or back."""
+
+import time
+from typing import Final
+
+import click
+
+from synod.base.errors import IndefiniteError, SynodError
+from synod.cli.common.options import Session, pass_session, talk_options
+from synod.cli.verbs.unit import an_object
+
+MOVE_SEC: Final = 60.0
+"""How long the nodes may take to meet in the new log."""
+POLL_SEC: Final = 0.25
+
+
+@click.command()
+@talk_options
+@pass_session
+def migrate(session: Session) -> None:
+    """Move the log into etcd, or back onto the nodes, as synod.conf says on all of them; units run on."""
+    before = _moves(session)
+    session.change("migrate-log", {})
+    deadline = time.monotonic() + MOVE_SEC
+    while _moves(session) in (before, None):
+        if time.monotonic() > deadline:
+            raise IndefiniteError("the log moves, and this node does not follow yet; see: synodctl status")
+        time.sleep(POLL_SEC)
+    session.output.note("The log has moved.")
+
+
+def _moves(session: Session) -> object:
+    """Return how often the log has moved; None while the agent begins anew or has no majority yet."""
+    try:
+        data = an_object(session.inquire("status").data)
+    except SynodError:
+        return None
+    return data.get("log_moves") if data.get("quorate") is True else None

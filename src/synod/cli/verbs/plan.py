@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl plan``: what changed unit files would do, tried on a copy of the cluster's state."""
+
+from base64 import b64decode
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from synod.base.codec import MalformedError
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_MSEC, Usec, format_span
+from synod.cli.common.client import MisunderstoodError
+from synod.cli.common.options import Session, data_options, pass_session, talk_options
+from synod.cli.verbs.unit import an_object
+from synod.config.edits import Edit, edits, place, subject
+from synod.config.settings import load_host
+from synod.host.paths import Paths
+from synod.model.snapshot import decode_state
+from synod.model.state import ClusterState
+from synod.planner.whatif.downtime import Span, Times, downtimes
+from synod.planner.whatif.rollout import Action, Outcome, roll_out
+
+COLUMNS: Final = ("UNIT", "ACTION", "FROM", "TO", "DOWN", "REASON")
+GRAIN_USEC: Final = 10 * USEC_PER_MSEC
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Proposal:
+    """Files, and the cluster for which they are meant."""
+
+    state: ClusterState
+    here: NodeName
+    active: Sequence[UnitName]
+    """Units of the files that run on this node, annotated or not."""
+    files: Mapping[Path, bytes]
+    """Their contents, by their places below the directory of the administrator's unit files."""
+    edits: Sequence[Edit]
+
+    @property
+    def plan_id(self) -> str:
+        """Name these files in this state of the cluster: another name when anything that counts changes."""
+        found = sha256(f"{self.state.cluster_id} {self.state.revision}\n".encode())
+        for path, data in sorted(self.files.items()):
+            found.update(f"{path} {sha256(data).hexdigest()}\n".encode())
+        return found.hexdigest()[:16]
+
+
+def propose(session: Session, files: Sequence[Path]) -> Proposal:
+    """Read files, and ask the agent for the cluster's state."""
+    contents = {place(path): path.read_bytes() for path in files}
+    answer = an_object(session.query("state", {"units": list(dict.fromkeys(map(subject, files)))}))
+    image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
+    if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
+        raise MisunderstoodError("the agent's answer is not understood; is it of another version?")
+    try:
+        state = decode_state(b64decode(image, validate=True))
+    except (MalformedError, ValueError):
+        raise MisunderstoodError("the agent's answer is not understood; is it of another version?") from None
+    root = Paths.from_environment().root
+    return Proposal(
+        state=state,
+        here=NodeName(here),
+        active=[UnitName(str(name)) for name in active],
+        files=contents,
+        edits=edits(root, files, list(state.rows), load_host(root)),
+    )
+
+
+@click.command()
+@click.argument("files", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path))
+@talk_options
+@data_options
+@pass_session
+def plan(session: Session, files: tuple[Path, ...]) -> int:
+    """Say what changed unit files would start, stop or move, without changing anything."""
+    found = propose(session, files)
+    plan_id = found.plan_id if files else None
+    annotations = {one.unit: one.spec for one in found.edits if one.spec is not None or one.was_annotated}
+    outcomes = roll_out(found.state, annotations, found.here, found.active)
+    downs = downtimes(found.state, outcomes, _times(session, outcomes))
+    _print(session, outcomes, downs, found.edits, plan_id)
+    is_idle = all(one.action is Action.NOTHING for one in outcomes)
+    return ExitStatus.SUCCESS if is_idle else ExitStatus.CHANGES_PENDING
+
+
+def _times(session: Session, outcomes: Sequence[Outcome]) -> Mapping[UnitName, Times]:
+    """Ask how long those units take to stop and to start that do both."""
+    units = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
+    answer = an_object(session.query("times", {"units": units})) if units else {}
+    known = {UnitName(unit): an_object(one) for unit, one in answer.items()}
+    return {unit: Times(stop=_span(one.get("stop")), start=_span(one.get("start")))
+            for unit, one in known.items()}  # fmt: skip
+
+
+def _span(data: object) -> Span | None:
+    match data:
+        case {"usec": int(usec), "is_measured": bool(is_measured)}:
+            return Span(usec=Usec(usec), is_measured=is_measured)
+        case _:
+            return None
+
+
+def _print(
+    session: Session,
+    outcomes: Sequence[Outcome],
+    downs: Mapping[UnitName, Span | None],
+    found: Sequence[Edit],
+    plan_id: str | None,
+) -> None:
+    """Print what happens to each unit; also to those with which the cluster has nothing to do."""
+    known = {one.unit: one for one in outcomes}
+    alone = [one.unit for one in found if one.unit not in known]
+    left = [Outcome(unit=unit, action=Action.NOTHING, before=(), after=(), reason="it is not annotated")
+            for unit in alone]  # fmt: skip
+    keys = {one.unit: list(one.keys) for one in found}
+    rows: list[dict[str, Any]] = [
+        asdict(one) | {"changed": keys.get(one.unit, []), "down": _data(downs.get(one.unit))}
+        for one in (*outcomes, *left)
+    ]
+    if session.output.is_json:
+        session.output.data({"plan_id": plan_id, "units": rows})
+        return
+    cells = [(row["unit"], row["action"], list(row["before"]), list(row["after"]),
+              _words(downs[row["unit"]]) if row["unit"] in downs else "",
+              _reason(row["reason"], row["changed"])) for row in rows]  # fmt: skip
+    session.output.table(COLUMNS, cells, "unit")
+    if plan_id is not None:
+        session.output.line(f"Plan: {plan_id}")
+
+
+def _data(down: Span | None) -> Mapping[str, object] | None:
+    return {"usec": down.usec, "measured": down.is_measured} if down is not None else None
+
+
+def _words(down: Span | None) -> str:
+    """Say how long a unit is down, rounded up: nobody counts microseconds."""
+    if down is None:
+        return "unknown"
+    span = format_span(Usec(-(-down.usec // GRAIN_USEC) * GRAIN_USEC))
+    return f"{'about' if down.is_measured else 'at most'} {span}"
+
+
+def _reason(text: str, changed: Sequence[str]) -> str:
+    """Add what is systemd's business: no new setting restarts anything."""
+    return f"{text}; {', '.join(changed)}: in force from its next start at the latest" if changed else text

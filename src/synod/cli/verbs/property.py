@@ -1,0 +1,49 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The verb that sets properties of the whole cluster."""
+
+import click
+from click.shell_completion import CompletionItem
+
+from synod.cli.common.options import Session, pass_session, talk_options
+from synod.model.attributes import PROPERTIES, check_property
+
+
+class Property(click.ParamType):
+    """``NAME=VALUE`` for a property of the cluster; becomes (name, value)."""
+
+    name = "property"
+
+    def convert(
+        self, value: str | tuple[str, str], param: click.Parameter | None, ctx: click.Context | None
+    ) -> tuple[str, str]:
+        """Return name and value."""
+        if isinstance(value, tuple):
+            return value
+        name, equals, word = value.partition("=")
+        try:
+            check_property(name, word)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+        if not equals:
+            self.fail(f"write {name}=VALUE; {name}= resets it", param, ctx)
+        return name, word
+
+    def shell_complete(
+        self, ctx: click.Context, param: click.Parameter, incomplete: str
+    ) -> list[CompletionItem]:
+        """Offer all that can be said."""
+        found = (f"{name}={word}" for name, words in PROPERTIES.items() for word in words)
+        return [CompletionItem(text) for text in found if text.startswith(incomplete)]
+
+
+@click.command("set-property")
+@click.argument("assignment", type=Property(), metavar="NAME=VALUE")
+@talk_options
+@pass_session
+def set_property(session: Session, assignment: tuple[str, str]) -> None:
+    """Set a property of the whole cluster, such as Strategy=balanced.
+
+    Without a VALUE it is reset.
+    """
+    name, value = assignment
+    session.change("set-property", {"name": name, "value": value})

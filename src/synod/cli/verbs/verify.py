@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl verify``: prints what ``synod.config.verify.linter`` finds; asks no agent."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from pathlib import Path
+
+import click
+
+from synod.base.exits import ExitStatus
+from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
+from synod.config.finding import Finding, Severity
+from synod.config.verify.linter import has_errors
+from synod.config.verify.linter import verify as find
+from synod.host.paths import Paths
+from synod.host.virtualization import virtualization
+
+
+@click.command()
+@click.argument("files", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path))
+@quiet_option
+@json_option
+@no_pager_option
+@pass_session
+def verify(session: Session, files: tuple[Path, ...]) -> int:
+    """Check annotations without asking the agent."""
+    root = Paths.from_environment().root
+    findings = find(root, files or None, virtualization=virtualization() if root == Path("/") else "")
+    if session.output.is_json:
+        session.output.data([asdict(found) for found in findings])
+    else:
+        for line in map(_line, findings) if files else _summary(findings):
+            session.output.line(line)
+    return ExitStatus.FAILURE if has_errors(findings) else ExitStatus.SUCCESS
+
+
+def _summary(findings: Sequence[Finding]) -> Iterator[str]:
+    """Write a remark that is true of many units once, or nobody would see the rest."""
+    counts = Counter(found.code for found in findings if found.severity is Severity.INFO)
+    for found in findings:
+        if found.code not in counts:
+            yield _line(found)
+        elif counts[found.code]:
+            others = counts[found.code] - 1
+            yield _line(found) + (f" (and {others} more)" if others else "")
+            counts[found.code] = 0
+
+
+def _line(found: Finding) -> str:
+    """Write ``FILE:LINE: severity: code: UNIT: message; hint``, as compilers do, without what is unknown."""
+    place = f"{found.file}:{found.line}: " if found.line else f"{found.file}: " if found.file else ""
+    unit = f"{found.unit}: " if found.unit else ""
+    hint = f"; {found.hint}" if found.hint else ""
+    return f"{place}{found.severity.value}: {found.code}: {unit}{found.message}{hint}"

@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl why``: what the agent says of a unit's place, and what would have to be otherwise.
+
+The latter is found here, on the copy of the state that comes with the answer: it takes many plans, for which
+no heartbeat should have to wait.
+"""
+
+from base64 import b64decode
+from collections.abc import Mapping
+
+import click
+
+from synod.base.codec import MalformedError
+from synod.base.errors import NoSuchObjectError
+from synod.base.ids import NodeName, UnitName
+from synod.cli.common.client import MisunderstoodError
+from synod.cli.common.names import Node
+from synod.cli.common.options import Session, data_options, pass_session, talk_options
+from synod.cli.verbs.history import recall
+from synod.cli.verbs.unit import an_object, objects, unit_argument
+from synod.model.attributes import format_score
+from synod.planner.whatif.counterfactual import Answer, Counterfactual, counterfactual
+from synod.planner.whatif.dry_run import Rehearsal
+
+
+@click.command()
+@unit_argument
+@click.option("--node", type=Node(), default=None, metavar="NODE",
+              help="Say what would let it run on this node.")  # fmt: skip
+@click.option("--at", "when", default=None, metavar="TIME",
+              help="Explain it for a time in the past, or after an entry of the log.")  # fmt: skip
+@talk_options
+@data_options
+@pass_session
+def why(session: Session, unit: str, node: str | None, when: str | None) -> None:
+    """Explain why a unit runs where it does, or what keeps it from running, node by node."""
+    if when is not None:
+        answer = recall(session, UnitName(unit), when)
+    else:
+        answer = dict(an_object(session.query("why", {"unit": unit})))
+    nodes = an_object(answer.get("nodes", {}))
+    if node is not None and node not in nodes:
+        raise NoSuchObjectError(f"'{node}' is not a node of this cluster; see: synodctl list-nodes")
+    image = answer.pop("state", None)
+    least = _find(image, unit, node) if isinstance(image, str) else Answer(found=None, is_proved=False)
+    if session.output.is_json:
+        data = _data(least.found) if least.found is not None else None
+        session.output.data(answer | {"counterfactual": data, "proved": least.is_proved})
+        return
+    session.output.line(str(answer.get("text", "")))
+    if said := _sentence(least, node, is_past=when is not None):
+        session.output.line(said)
+    rows = [_node_row(name, an_object(row)) for name, row in nodes.items()]
+    if rows:
+        session.output.line("")
+        session.output.table(("NODE", "SCORE", "PLACED", "REASONS"), rows, "node")
+
+
+def _find(image: str, unit: str, node: str | None) -> Answer:
+    try:
+        rehearsal = Rehearsal(b64decode(image, validate=True))
+    except (MalformedError, ValueError):
+        raise MisunderstoodError("the agent's answer is not understood; is it of another version?") from None
+    return counterfactual(rehearsal, UnitName(unit), NodeName(node) if node is not None else None)
+
+
+def _data(found: Counterfactual) -> Mapping[str, object]:
+    constraints = [
+        {"text": one.text, "otherwise": one.otherwise, "command": one.verb} for one in found.remedies
+    ]
+    return {"node": found.node, "constraints": constraints}
+
+
+def _sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
+    """Say where the unit would run, if what, and which commands make it so; empty when that is no news."""
+    found = least.found
+    if found is None:
+        more = "" if least.is_proved else ", though not everything was tried"
+        let = "have let" if is_past else "let"
+        return f"Nothing was found that would {let} it run on {node}{more}." if node is not None else ""
+    if not found.remedies:
+        return ""
+    conditions = " and ".join(one.otherwise for one in found.remedies)
+    verbs = "; ".join(one.verb for one in found.remedies if one.verb)
+    more = "" if least.is_proved else " (less may do: not everything was tried)"
+    if is_past:
+        return f"It would have run on {found.node} if {conditions}{more}."
+    return f"It would run on {found.node} if {conditions}{more}{f': {verbs}' if verbs else '.'}"
+
+
+def _node_row(name: str, node: Mapping[str, object]) -> tuple[object, ...]:
+    """Return a node's score, and where it comes from; of a node that is ruled out, only why."""
+    reasons = [
+        f"{_score(reason.get('points'))} {reason.get('text')}" for reason in objects(node.get("reasons"))
+    ]
+    said = node.get("blocked") or "; ".join(reasons) or "nothing speaks for or against it"
+    return name, _score(node.get("score")), node.get("placed"), said
+
+
+def _score(points: object) -> str:
+    return format_score(points) if isinstance(points, int) else str(points)

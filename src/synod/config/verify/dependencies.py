@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Dependencies in [X-Synod] that lead nowhere, that do not wait, or that go round in a circle.
+
+Refuses to know what other nodes have: a dependency that is not here may well be there, hence a warning.
+Source: systemd.unit(5).
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.config.annotation import Annotation, Mention, is_own_unit
+from synod.config.finding import Finding, finding
+from synod.config.keys import UNIT_KEYS
+from synod.config.load import LoadedUnit
+from synod.config.verify import graph
+from synod.config.verify.view import View, at_mention
+
+_NEEDS: Final = {
+    "Requires": "requires-without-after", "Requisite": "requires-without-after",
+    "BindsTo": "binds-to-without-after",
+}  # fmt: skip
+_MIRRORED: Final = ("Requires", "RequiresAny", "Wants", "BindsTo", "Upholds")
+PROVIDERS_MAX: Final = 300
+"""PID 1 of a small machine does nothing else for two seconds when it starts their awaits: half the fuse."""
+
+
+def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """Dependencies that lead nowhere, or that do not wait."""
+    ordered = dict.fromkeys(mention.value for mention in annotation.of("After"))
+    # Whether an order in [Unit] is good enough is said where that stands.
+    ordered |= dict.fromkeys(name for name, _, _ in unit.names("Unit", "After", view.host))
+    seen: dict[str, Mention] = {}
+    for mention in sorted(annotation.mentions, key=lambda mention: mention.line):
+        key, name = mention.key, mention.value
+        if key in UNIT_KEYS and seen.setdefault(name, mention) is mention:
+            yield from _target(view, unit, mention)
+        if key in _NEEDS and name not in ordered:
+            message = f"{key}={name} does not wait for it"
+            yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
+
+
+def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """More providers than PID 1 can load and wait for between two feeds of the fuse."""
+    named = list({one.value: one for one in annotation.mentions if one.key in _MIRRORED}.values())
+    if len(named) > PROVIDERS_MAX:
+        message = f"it pulls in {len(named)} units, which can keep systemd busy until the node is reset"
+        hint = f"start them in groups of {PROVIDERS_MAX} at most"
+        yield at_mention(named[PROVIDERS_MAX], unit, "too-many-providers", message, hint)
+
+
+def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]:
+    """A dependency whose other end the cluster does not know, as far as this node can tell."""
+    key, name = mention.key, mention.value
+    target = view.index.resolve(name)
+    if target != name:
+        message = f"{key}={name} is another name of {target}"
+        yield at_mention(mention, unit, "alias", message, f"write {key}={target}")
+    elif view.annotation(name) is None and not is_own_unit(name):
+        other = view.units.get(UnitName(name))
+        if other is None:
+            what, hint = "is not known", view.similar(name)
+        elif other.is_masked:
+            what, hint = "is masked", ""
+        else:
+            what, hint = "has no [X-Synod] section", "if this node's own is meant, write it in [Unit]"
+        message = f"{key}={name} {what} on this node"
+        yield at_mention(mention, unit, "unannotated-dependency", message, hint)
+
+
+def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
+    """Units that wait for each other, to start or to be placed: told once, at an annotation that says so."""
+    asked = dict.fromkeys(subjects)
+    for word, found in (("after", graph.order(view.units, view.host)), ("with", list(_company(view)))):
+        for circle in graph.cycles(found):
+            members = [edge.later for edge in circle]
+            if not any(member in asked for member in members):
+                continue
+            edge = circle[0]
+            told = f" {word} ".join([*members, members[0]])
+            local = [
+                f"{step.file}:{step.line}" for step in circle[1:] if step.file and not step.is_annotated
+            ]
+            hint = f"local ordering in {', '.join(local)}" if local else ""
+            yield finding("cycle", told, file=edge.file, line=edge.line, unit=edge.later, hint=hint)
+
+
+def _company(view: View) -> Iterator[graph.Edge]:
+    """Yield who is placed only where another unit has been placed."""
+    for name in sorted(view.units):
+        annotation = view.annotation(name)
+        for mention in annotation.of("ColocateWith") if annotation is not None else ():
+            yield graph.Edge(
+                later=name, earlier=mention.value, file=mention.file, line=mention.line, is_annotated=True
+            )

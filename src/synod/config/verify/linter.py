@@ -1,0 +1,161 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""``synodctl verify``: what is wrong with the annotations on this machine, without an agent or systemd.
+
+Decides which units are looked at; what is wrong with one is decided in ``checks``, by subject, and the
+reasons are in ``finding.CODES``.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from synod.base.ids import UnitName, is_unit_name
+from synod.config.annotation import Mention
+from synod.config.dropins import UnitIndex, scan
+from synod.config.fence import load_fence
+from synod.config.finding import Finding, Severity, finding
+from synod.config.keys import UNIT_KEYS
+from synod.config.load import LoadedUnit, load_unit, parse_unit
+from synod.config.settings import load_host
+from synod.config.specifiers import Host, split_name
+from synod.config.verify.dependencies import circles, edges, width
+from synod.config.verify.files import (
+    gate_removed,
+    ignored_files,
+    misplaced_keys,
+    right_name,
+    section_typos,
+    type_wide,
+)
+from synod.config.verify.local import local_dependencies
+from synod.config.verify.placement import placement
+from synod.config.verify.settings import pausable, provider, settings
+from synod.config.verify.triggers import triggers
+from synod.config.verify.view import View, at_annotation
+
+SAMPLE_INSTANCE: Final = "instance"
+"""Stands for the instances of a template that nothing names."""
+
+
+def verify(
+    root: Path = Path("/"),
+    files: Sequence[Path] | None = None,
+    *,
+    virtualization: str = "",
+) -> list[Finding]:
+    """Check all units below a root, or the given unit files and drop-ins in the midst of those.
+
+    With files, findings about others are left out, unless a circle goes through a unit of theirs.
+    ``virtualization`` is what systemd-detect-virt --vm says, empty when unknown. Sorted by file and line.
+    """
+    host = load_host(root)
+    index = scan(root)
+    units = _load_all(index, host)
+    subjects = dict.fromkeys(units)
+    findings: list[Finding] = []
+    if files is not None:
+        subjects = dict.fromkeys(
+            name for path in files for name in _insert(path, index, units, host, findings)
+        )
+    named: dict[str, list[tuple[UnitName, str]]] = {}
+    pairs: dict[str, list[tuple[UnitName, str]]] = {}
+    for unit, mention in _mentions(units.values()):
+        named.setdefault(mention.value, []).append((unit, mention.key))
+        pairs.setdefault(mention.key, []).append((unit, mention.value))
+    view = View(units=units, index=index, host=host, named=named, pairs=pairs)
+    for name in subjects:
+        findings += _check(view, units[name])
+    findings += circles(view, subjects)
+    if files is None:
+        findings += (*type_wide(index), *ignored_files(index))
+        findings += pausable(view, virtualization, load_fence(root))
+    return sorted(
+        dict.fromkeys(findings), key=lambda found: (found.file, found.line, found.unit, found.code)
+    )
+
+
+def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
+    names = dict.fromkeys(index.unit_names())
+    for name in tuple(names):
+        parts = split_name(name)
+        if parts.instance == "":
+            del names[name]
+            begin, end = f"{parts.prefix}@", f".{parts.suffix}"
+            if not any(other.startswith(begin) and other.endswith(end) and other != name for other in names):
+                names[f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}"] = None
+    loaded = (load_unit(index, name, host) for name in sorted(names))
+    units = {unit.name: unit for unit in loaded}
+    while named := [name for name in _instances_named_by(units.values(), index) if name not in units]:
+        units |= {name: load_unit(index, name, host) for name in named}
+    return units
+
+
+def _instances_named_by(units: Iterable[LoadedUnit], index: UnitIndex) -> Iterator[UnitName]:
+    """Instances that exist because an annotation names them, and a template makes them."""
+    for name in dict.fromkeys(mention.value for _, mention in _mentions(units)):
+        if split_name(name).instance and index.resolve(name) == name and index.find(name).fragment:
+            yield UnitName(name)
+
+
+def _mentions(units: Iterable[LoadedUnit]) -> Iterator[tuple[UnitName, Mention]]:
+    """Yield where annotations name other units, and which unit does."""
+    for unit in units:
+        for mention in unit.annotation.mentions if unit.annotation is not None else ():
+            if mention.key in UNIT_KEYS:
+                yield unit.name, mention
+
+
+def _insert(
+    path: Path, index: UnitIndex, units: dict[UnitName, LoadedUnit], host: Host, findings: list[Finding]
+) -> Iterator[UnitName]:
+    """Put a file into the view, in place of what is installed of that name; yield the unit it is part of."""
+    path = path.absolute()
+    if not path.is_file():
+        findings.append(finding("unreadable", "no such file", file=str(path)))
+        return
+    is_dropin = path.suffix == ".conf" and path.parent.suffix == ".d"
+    stem = path.parent.name.removesuffix(".d") if is_dropin else path.name
+    if not is_unit_name(stem):
+        message = "neither a unit file nor a drop-in of a unit"
+        findings.append(finding("unreadable", message, file=str(path), hint=right_name(path)))
+        return
+    parts = split_name(stem)
+    name = f"{parts.prefix}@{SAMPLE_INSTANCE}.{parts.suffix}" if parts.instance == "" else stem
+    known = units.get(UnitName(name)) or load_unit(index, name, host)
+    fragment = Path(known.fragment.path) if known.fragment else None
+    dropins = [Path(dropin.path) for dropin in known.dropins]
+    if is_dropin:
+        others = [dropin for dropin in dropins if dropin.name != path.name]
+        dropins = sorted([*others, path], key=lambda dropin: dropin.name)
+    else:
+        fragment = path
+    unit = parse_unit(fragment, dropins, unit=UnitName(name), host=host)
+    units[unit.name] = unit
+    yield unit.name
+
+
+def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Yield everything about one unit but circles."""
+    yield from unit.findings
+    yield from section_typos(unit)
+    yield from misplaced_keys(unit)
+    annotation = unit.annotation
+    if annotation is not None:
+        yield from annotation.findings
+        if unit.fragment is None and not unit.is_masked:
+            message = "annotated by a drop-in, but no unit file of that name is here"
+            hint = view.similar(unit.name)
+            yield at_annotation(annotation, "no-fragment", message, hint=hint)
+        yield from edges(view, unit, annotation)
+        yield from width(unit, annotation)
+        yield from placement(view, unit, annotation)
+        yield from settings(view, unit, annotation)
+        yield from gate_removed(unit)
+        yield from provider(view, unit)
+    yield from local_dependencies(view, unit)
+    yield from triggers(view, unit)
+
+
+def has_errors(findings: Iterable[Finding]) -> bool:
+    """Return whether one of the findings keeps a unit from being placed."""
+    return any(found.severity is Severity.ERROR for found in findings)

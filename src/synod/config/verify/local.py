@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Dependencies in [Unit] on units of the cluster: systemd knows nothing of what other nodes run.
+
+Decides where such a line does not do what it says. What a package says for whoever has both units is left
+alone, unless the administrator has annotated its unit. Source: systemd.unit(5).
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.config.annotation import SECTION, is_own_unit
+from synod.config.finding import Finding, finding
+from synod.config.keys import UNIT_KEYS
+from synod.config.load import LoadedUnit
+from synod.config.specifiers import split_name
+from synod.config.verify.placement import COMPANY
+from synod.config.verify.view import View, eligible
+
+_ORDER: Final = ("After", "Before")
+_NEEDS: Final = ("Requires", "Requisite", "BindsTo")
+_KEYS: Final = (*_NEEDS, "Wants", "PartOf", *_ORDER)
+_SAME_ORDER: Final = (*_ORDER, "AfterAny", "Serialize")
+_WITH_FILES: Final = ("service", "socket", "target", "timer", "path")
+"""Types of units that are nowhere without a file; systemd makes others by itself."""
+_VENDOR: Final = "usr/lib/systemd/system"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Line:
+    """What one line of [Unit] says of another unit."""
+
+    unit: LoadedUnit
+    key: str
+    name: str
+    file: str
+    line: int
+
+    def finding(self, code: str, message: str, hint: str) -> Finding:
+        text = f"[Unit] {self.key}={self.name} {message}"
+        return finding(code, text, file=self.file, line=self.line, unit=self.unit.name, hint=hint)
+
+
+def local_dependencies(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Yield what is wrong with the dependencies in [Unit], and with those by symlink."""
+    if is_own_unit(unit.name):
+        return
+    for key in _KEYS:
+        for name, file, assignment in unit.names("Unit", key, view.host):
+            line = _Line(unit=unit, key=key, name=name, file=file.path, line=assignment.line)
+            yield from _judge(view, line)
+    for kind, name in unit.pulled_in:
+        if kind == "Requires":
+            path = f"{unit.name}.requires/{name}"
+            yield from _judge(view, _Line(unit=unit, key=kind, name=name, file=path, line=0))
+
+
+def _judge(view: View, line: _Line) -> Iterator[Finding]:
+    unit, key, name = line.unit, line.key, view.index.resolve(line.name)
+    is_packaged = line.file.startswith(f"{view.index.root / _VENDOR}/") and unit.annotation is None
+    if _is_missing(view, name):
+        if key in _NEEDS:
+            message = "fails: only other nodes have it"
+            yield line.finding("only-elsewhere", message, f"move it to [{SECTION}]")
+        elif not is_packaged and not _is_repeated(view, line):
+            message = "does nothing: only other nodes have it"
+            yield line.finding("only-elsewhere", message, f"write it in [{SECTION}]")
+        return
+    theirs = view.spec(name)
+    is_away = theirs is not None and view.node != "" and view.node not in (eligible(theirs) or (view.node,))
+    is_everywhere = theirs is not None and not theirs.is_exclusive and not is_away
+    if view.annotation(name) is None or is_everywhere or _are_together(view, unit.name, name):
+        return
+    if key in ("Requires", "Requisite"):
+        hint = f"move it to [{SECTION}]" if unit.annotation else f"use BindsTo={name} and After={name}"
+        message = f"is fulfilled also where {name} is not placed and does not run"
+        yield line.finding("local-requires", message, hint)
+    elif unit.annotation is not None:
+        yield from _between_nodes(view, line)
+    elif is_away and not is_packaged and key in ("BindsTo", *_ORDER):
+        what = "fails" if key == "BindsTo" else "does nothing"
+        hint = f"annotate {unit.name}, and write it in [{SECTION}]"
+        yield line.finding("only-elsewhere", f"{what}: {name} may not run on this node", hint)
+
+
+def _between_nodes(view: View, line: _Line) -> Iterator[Finding]:
+    """Judge what one unit of the cluster says of another one, which may be on another node."""
+    if line.key == "BindsTo":
+        message = f"keeps it from running anywhere but beside {line.name}"
+        yield line.finding("local-dependency", message, f"move it to [{SECTION}]")
+    elif line.key != "Wants" and not _is_repeated(view, line):
+        message = "holds only where both run on the same node"
+        hint = f"write it in [{SECTION}], or add ColocateWith={line.name}"
+        yield line.finding("local-dependency", message, hint)
+
+
+def _is_missing(view: View, name: str) -> bool:
+    """Return whether a unit that annotations name is not on this node."""
+    if name not in view.named or split_name(name).suffix not in _WITH_FILES:
+        return False
+    unit, files = view.units.get(UnitName(name)), view.index.find(name)
+    return (unit is None or unit.fragment is None) and files.fragment is None and not files.is_masked
+
+
+def _is_repeated(view: View, line: _Line) -> bool:
+    """Return whether the annotations say what [Unit] says."""
+    if line.key not in _ORDER:
+        return view.says(line.unit.name, UNIT_KEYS, line.name)
+    return view.says(line.unit.name, _SAME_ORDER, line.name) or view.says(
+        line.name, _SAME_ORDER, line.unit.name
+    )
+
+
+def _are_together(view: View, one: str, other: str) -> bool:
+    """Return whether two units are never on different nodes, as far as annotations tell."""
+    ours, theirs = view.reach(one, COMPANY), view.reach(other, COMPANY)
+    if other in ours or one in theirs:
+        return True
+    heads = [view.spec(name) for name in ours if name in theirs]
+    if any(head is not None and head.instances == 1 for head in heads):
+        return True
+    specs = view.spec(one), view.spec(other)
+    places = [eligible(spec) for spec in specs if spec is not None]
+    return len(places) == 2 and places[0] == places[1] and len(places[0] or ()) == 1

@@ -1,0 +1,226 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Wishes that no placement can fulfil, and wishes that change nothing.
+
+Decides as the planner would on nodes of which only the names are known; a test asks the planner. Source:
+synod-unit(5), "Placement".
+"""
+
+from collections.abc import Iterator
+from decimal import Decimal
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.config.annotation import Annotation, Mention
+from synod.config.finding import Finding
+from synod.config.keys import PULLING
+from synod.config.load import LoadedUnit
+from synod.config.verify.view import View, at_mention, demands, eligible, rules_out_a_value
+from synod.model.attributes import INFINITY, NAME, Condition, Operator
+from synod.model.spec import Reaction, UnitSpec
+
+COMPANY: Final = ("ColocateWith",)
+_COMPULSORY: Final = ("Requires", "BindsTo")
+_EXCLUSIVE_KEYS: Final = (
+    "Prefer", "Stickiness", "Priority", "ColocateWith", "SeparateFrom", "FailureLimit", "FailureExpireSec",
+    "StopWhenUnneeded", "Serialize", "Uses", "Spread", "PreferWith", "PreferApart",
+    "Manage", "Failback", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
+    "OnQuorumLoss",
+)  # fmt: skip
+"""Keys about where an instance goes, and about its end for the whole cluster: those of Instances=all are
+everywhere, and end on one node.
+"""
+
+
+def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """Wishes that no placement can fulfil, and those that change none."""
+    needs = [mention for key in (*PULLING, "Requisite") for mention in annotation.of(key)]
+    company = list(annotation.of("ColocateWith"))
+    yield from _quarrels(view, unit, needs, _COMPULSORY, "Conflicts")
+    yield from _quarrels(view, unit, company, COMPANY, "SeparateFrom")
+    spec = annotation.spec
+    if spec is None:
+        return
+    yield from _impossible(unit, annotation, spec)
+    if spec.is_exclusive:
+        yield from _company(view, unit, company, spec)
+        yield from _too_close(view, unit, annotation, spec)
+        yield from _vain_likings(view, unit, annotation, spec)
+    yield from _idle_wishes(unit, annotation, spec)
+
+
+def _quarrels(
+    view: View, unit: LoadedUnit, mentions: list[Mention], joins: tuple[str, ...], divides: str
+) -> Iterator[Finding]:
+    """Units that are to come together, also by way of others, of which two say the opposite."""
+    divided = view.pairs.get(divides, ())
+    if not divided:
+        return  # as in most clusters, which may have long chains
+    together: dict[str, None] = {unit.name: None}
+    for mention in mentions:
+        is_firm = mention.key in joins
+        group = view.reach(mention.value, joins) if is_firm else {mention.value: None}
+        before = together if is_firm else {unit.name: None}
+        for one, other in divided:
+            if (one in before and other in group) or (one in group and other in before):
+                message = f"{mention.key}={mention.value}, and {one} has {divides}={other}"
+                yield at_mention(mention, unit, "contradiction", message)
+                break
+        together |= group if is_firm else {}
+
+
+def _impossible(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
+    """Conditions of which no node fulfils two at a time."""
+    demanding = [
+        mention
+        for mention, one in zip(annotation.of("Prefer"), spec.prefer, strict=True)
+        if rules_out_a_value(one)
+    ]
+    conditions = list(zip((*annotation.of("Where"), *demanding), demands(spec), strict=True))
+    for number, (mention, condition) in enumerate(conditions):
+        rival = next((one for _, one in conditions[:number] if _exclude(one, condition)), None)
+        if rival is not None:
+            message = f"{mention.key}={mention.value} and {rival} cannot both hold"
+            yield at_mention(mention, unit, "contradiction", message)
+            return
+    naming = [mention for mention, condition in conditions if condition.attribute == NAME]
+    yield from _too_few(unit, [*annotation.of("Nodes"), *annotation.of("AvoidNodes"), *naming], spec)
+
+
+def _too_few(unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Iterator[Finding]:
+    """Say of keys that name nodes when they leave fewer than are needed."""
+    left = eligible(spec)
+    names = dict.fromkeys(f"{mention.key}=" for mention in mentions)
+    keys, leave = " and ".join(names), "leaves" if len(names) == 1 else "leave"
+    if left == ():
+        yield at_mention(mentions[-1], unit, "contradiction", f"{keys} {leave} no node")
+    elif left is not None and (spec.instances or 0) > len(left):
+        message = f"Instances={spec.instances}, and {keys} {leave} {len(left)}"
+        yield at_mention(mentions[0], unit, "too-few-nodes", message)
+
+
+def _exclude(one: Condition, other: Condition) -> bool:
+    """Return whether no value of an attribute fulfils both conditions."""
+    if one.attribute != other.attribute:
+        return False
+    if Operator.EQUAL in (one.operator, other.operator):
+        fixed, free = (one, other) if one.operator is Operator.EQUAL else (other, one)
+        return not free.holds(fixed.value)
+    if not (one.operator.is_numeric and other.operator.is_numeric):
+        return False
+    upper = (Operator.LESS, Operator.AT_MOST)
+    if (one.operator in upper) is (other.operator in upper):
+        return False
+    most, least = (one, other) if one.operator in upper else (other, one)
+    gap = Decimal(most.value) - Decimal(least.value)
+    return gap < 0 or (gap == 0 and (most.operator, least.operator) != (Operator.AT_MOST, Operator.AT_LEAST))
+
+
+def _company(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Iterator[Finding]:
+    """Units to go with that are never where this one may be."""
+    left: tuple[str, ...] | None = eligible(spec)
+    for mention in mentions:
+        other = view.spec(mention.value)
+        if other is None:
+            continue
+        if other.instances is not None and (spec.instances or 1) > other.instances:
+            message = f"Instances={spec.instances}, and {mention.value} has {other.instances} to go with"
+            yield at_mention(mention, unit, "too-few-nodes", message)
+        theirs = _common(view, mention.value)
+        both = _meet(left, theirs)
+        if left and theirs and not both:
+            message = f"ColocateWith={mention.value}, which may run on none of the same nodes"
+            yield at_mention(mention, unit, "disjoint-nodes", message)
+            return
+        left = both
+
+
+def _common(view: View, name: str) -> tuple[str, ...] | None:
+    """Return the nodes on which a unit may run with all that it goes with; None for any."""
+    left: tuple[str, ...] | None = None
+    for member in view.reach(name, COMPANY):
+        spec = view.spec(member)
+        left = _meet(left, eligible(spec)) if spec is not None else left
+    return left
+
+
+def _meet(one: tuple[str, ...] | None, other: tuple[str, ...] | None) -> tuple[str, ...] | None:
+    if one is None or other is None:
+        return other if one is None else one
+    return tuple(node for node in one if node in other)
+
+
+def _too_close(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
+    """Units to stay apart from for which the nodes do not suffice, or that are everywhere."""
+    ours = eligible(spec)
+    for mention in annotation.of("SeparateFrom"):
+        other = view.spec(mention.value)
+        if other is None:
+            continue
+        if other.instances is None:
+            message = f"SeparateFrom={mention.value}, which runs on every node"
+            yield at_mention(mention, unit, "no-effect", message)
+            continue
+        theirs, needed = eligible(other), (spec.instances or 1) + other.instances
+        nodes = dict.fromkeys((*(ours or ()), *(theirs or ())))
+        if ours and theirs and len(nodes) < needed:
+            message = (
+                f"SeparateFrom={mention.value}: both together need {needed} nodes and have {len(nodes)}"
+            )
+            yield at_mention(mention, unit, "too-few-nodes", message)
+
+
+def _vain_likings(
+    view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec
+) -> Iterator[Finding]:
+    """Wishes about other units that make no difference."""
+    musts = {name: f"ColocateWith={name}" for name in spec.colocate_with}
+    musts |= {name: f"SeparateFrom={name}" for name in spec.separate_from}
+    for key in ("PreferWith", "PreferApart"):
+        for mention in annotation.of(key):
+            said, other = f"{key}={mention.value}", view.spec(mention.value)
+            if mention.value in musts:
+                message = f"{said}, and {musts[UnitName(mention.value)]} leaves no choice"
+                yield at_mention(mention, unit, "no-effect", message)
+            elif other is not None and other.instances is None:
+                yield at_mention(mention, unit, "no-effect", f"{said}, which runs on every node")
+            elif other is not None and _meet(eligible(spec), eligible(other)) == ():
+                message = f"{said}, which may run on none of the same nodes"
+                yield at_mention(mention, unit, "no-effect", message)
+    for mention in annotation.of("Serialize"):
+        if (other := view.spec(mention.value)) is not None and other.instances is None:
+            message = f"Serialize={mention.value}, which runs on every node and takes no turns"
+            yield at_mention(mention, unit, "no-effect", message)
+
+
+def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
+    """Yield the keys that mean nothing because of another one."""
+    if not spec.tickets:
+        yield "LossPolicy", "without Ticket="
+    if not (spec.colocate_with or spec.prefer_with or spec.prefer_apart):
+        yield "Influence", "without ColocateWith=, PreferWith= or PreferApart="
+    if spec.is_exclusive and spec.instances != 1:
+        yield "OnNodeShutdown", f"with Instances={spec.instances}"
+    if not spec.is_exclusive:
+        yield from ((key, "with Instances=all") for key in _EXCLUSIVE_KEYS)
+    elif not spec.is_managed:
+        ours = ("OnUnitFailure", "OnStopFailure", "OnNodeShutdown")
+        yield from ((key, "with Manage=no") for key in ours)
+    elif spec.when_failed is not Reaction.RECOVER:
+        yield "FailureLimit", f"with OnUnitFailure={spec.when_failed}"
+
+
+def _idle_wishes(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
+    """Wishes that change nothing."""
+    for key, when in _idle_keys(spec):
+        for mention in annotation.of(key):
+            yield at_mention(mention, unit, "no-effect", f"{key}= means nothing {when}")
+    if not spec.is_exclusive:
+        return
+    for mention, preference in zip(annotation.of("Prefer"), spec.prefer, strict=True):
+        is_of_a_node = preference.attribute == NAME and preference.operator is Operator.EQUAL
+        if not is_of_a_node or preference.score == -INFINITY:
+            continue
+        if spec.nodes and preference.value not in spec.nodes:
+            yield at_mention(mention, unit, "no-effect", f"Prefer={preference}, and Nodes= leaves it out")
+        elif preference.value in spec.avoid_nodes:
+            yield at_mention(mention, unit, "no-effect", f"Prefer={preference}, and AvoidNodes= names it")

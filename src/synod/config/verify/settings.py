@@ -1,0 +1,77 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Settings of systemd's that break what the cluster promises for a unit.
+
+Source: systemd.unit(5), systemd.service(5), systemd.socket(5).
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.config.annotation import SECTION, Annotation
+from synod.config.fence import FenceConfig
+from synod.config.finding import Finding
+from synod.config.load import LoadedUnit
+from synod.config.specifiers import split_name
+from synod.config.verify.stop import endings
+from synod.config.verify.view import View, at_annotation, at_assignment
+
+_NO_TYPE: Final = ("simple", "exec", "idle")
+
+
+def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
+    """Settings that take the unit out of the cluster's hands."""
+    if annotation.spec and annotation.spec.is_exclusive:
+        yield from endings(unit, annotation)
+    for key in ("RefuseManualStart", "RefuseManualStop"):
+        if unit.is_true("Unit", key):
+            yield at_assignment(unit, "refuse-manual", "Unit", key, "the agent's jobs would be refused")
+    if unit.is_true("Unit", "StopWhenUnneeded"):
+        message = "units of other nodes that need it do not count"
+        hint = f"move it to [{SECTION}]"
+        yield at_assignment(unit, "stop-when-unneeded", "Unit", "StopWhenUnneeded", message, hint=hint)
+    socket = _accepting_socket(view, unit)
+    if socket:
+        message = f"{socket} starts an instance for each connection; those cannot be placed"
+        yield at_annotation(annotation, "accept-socket", message)
+
+
+def pausable(view: View, virtualization: str, fence: FenceConfig) -> Iterator[Finding]:
+    """Say once of a virtual machine with exclusive units that no fence device covers it."""
+    specs = ((name, view.spec(name)) for name in sorted(view.units))
+    exclusive = next((name for name, spec in specs if spec is not None and spec.is_exclusive), None)
+    # A file that cannot be read, as by an ordinary user, may be the one that names this node.
+    is_covered = fence.problems or any(device.covers(NodeName(view.node)) for device in fence.devices)
+    annotation = view.annotation(exclusive) if exclusive is not None else None
+    if virtualization not in ("", "none") and annotation is not None and not is_covered:
+        message = f"this node is a virtual machine ({virtualization}), whose pauses no lease can see"
+        yield at_annotation(annotation, "pausable-node", message, hint="give the node a fence device")
+
+
+def _accepting_socket(view: View, unit: LoadedUnit) -> str:
+    """Return the socket that starts instances of the unit's template for each connection, if any."""
+    parts = split_name(unit.name)
+    name = UnitName(f"{parts.prefix}.socket")
+    socket = view.units.get(name)
+    is_started = parts.instance is not None and parts.suffix == "service" and socket is not None
+    return name if is_started and socket and socket.is_true("Socket", "Accept") else ""
+
+
+def provider(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Services that others wait for, and that do not say when they are ready, or do not stay up."""
+    if not unit.name.endswith(".service") or unit.fragment is None:
+        return
+    kind = unit.value("Service", "Type") or ("dbus" if unit.value("Service", "BusName") else "simple")
+    is_oneshot = kind == "oneshot" or (not unit.value("Service", "ExecStart") and kind == "simple")
+    spec = view.spec(unit.name)
+    is_told = spec is not None and spec.is_exclusive  # with its grant: that it has done its work
+    needing = view.dependants(unit.name, ("BindsTo", "Requisite", *(() if is_told else ("Requires",))))
+    waiting = view.dependants(unit.name, ("After",))
+    if needing and is_oneshot and not unit.is_true("Service", "RemainAfterExit"):
+        message = f"{needing[0]} needs it, and it is not active once its commands have ended"
+        yield at_assignment(
+            unit, "oneshot-provider", "Service", "Type", message, hint="add RemainAfterExit=yes"
+        )
+    elif waiting and not is_oneshot and kind in _NO_TYPE:
+        message = f"{waiting[0]} waits for it, and Type={kind} does not say when it is ready"
+        yield at_assignment(unit, "no-readiness", "Service", "Type", message, hint="use Type=notify")

@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Sockets and paths that start a unit of the cluster, and are of use only on the node where that one runs.
+
+Source: synod-unit(5), "Activation".
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.config.finding import Finding, finding
+from synod.config.load import LoadedUnit
+from synod.config.specifiers import split_name
+from synod.config.verify.placement import COMPANY
+from synod.config.verify.view import View, at_annotation
+
+_PARTNER: Final = {"socket": ("Socket", "Service"), "path": ("Path", "Unit")}
+"""Where they name the unit that they start; else it has their own name."""
+
+
+def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
+    """Yield whether a socket or path may ask for its unit on a node where that one is not."""
+    parts = split_name(unit.name)
+    if parts.suffix not in _PARTNER or unit.fragment is None:
+        return
+    names = [name for name, _, _ in unit.names(*_PARTNER[parts.suffix], view.host)]
+    target = view.index.resolve(names[-1] if names else f"{unit.name.removesuffix(parts.suffix)}service")
+    spec = view.spec(target)
+    if spec is None or not spec.is_exclusive:
+        return
+    hint = f"give {target} ColocateWith={unit.name} and After={unit.name}"
+    is_alone = _is_enabled(view, unit.name) and not _is_pulled_in(view, unit.name, target)
+    if unit.annotation is None and is_alone:
+        message = f"starts nothing before {target} has been started here by somebody else"
+        yield finding(
+            "idle-trigger", message, file=unit.fragment.path, unit=unit.name, hint=f"annotate it, and {hint}"
+        )
+    elif unit.annotation is not None and unit.name not in view.reach(target, COMPANY):
+        message = f"{target}, which it starts, may be placed on another node"
+        yield at_annotation(unit.annotation, "apart-from-trigger", message, hint=hint)
+
+
+def _is_enabled(view: View, name: UnitName) -> bool:
+    return any(other == name for edges in view.index.pulled_in.values() for _, other in edges)
+
+
+def _is_pulled_in(view: View, name: UnitName, target: str) -> bool:
+    """Return whether the unit itself brings its socket along, as many packages have it."""
+    unit = view.units.get(UnitName(target))
+    if unit is None:
+        return False
+    lists = (("Unit", "Requires"), ("Unit", "Wants"), ("Unit", "BindsTo"), ("Service", "Sockets"))
+    return any(other == name for where in lists for other, _, _ in unit.names(*where, view.host))

@@ -1,0 +1,90 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""This node's own stops of mirrors and bound targets, and what they may have taken along.
+
+PID 1 carries such a stop to all that needs the target, and cancels the starts that wait for it. It does not
+say why a job came or went: only the time tells that from an administrator's word (safety rule 6.2).
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.view import Desk
+
+NEWS_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long after a target's stop PID 1 may tell of the starts that it has called off with it."""
+
+
+class Felling:
+    """When the targets of each provider were last stopped here."""
+
+    def __init__(self, desk: Desk) -> None:
+        self._desk = desk
+        self._jobs: dict[int, tuple[UnitName, UnitName]] = {}
+        """The provider and the target of each."""
+        self._begun: dict[UnitName, Usec] = {}
+        """By provider its last stop; by target the first one since that was up."""
+        self._ended: dict[UnitName, Usec] = {}
+        """By provider and by target."""
+        self.gated: Final[dict[UnitName, int]] = {}
+        """Units whose gates wait for an answer, with how many."""
+        self.unseen: Final[dict[UnitName, UnitName]] = {}
+        """Units that are stopped in case somebody's start has not shown yet, and with which provider."""
+
+    def stop(self, provider: UnitName, target: UnitName) -> int:
+        """Ask for a stop job of a provider's target, and return its number."""
+        desk = self._desk
+        is_again = target in self._begun and (self._is_stopping(target) or desk.seen(target).is_down)
+        self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), desk.now)
+        job = desk.run("stop", target)
+        self._jobs[job] = (provider, target)
+        return job
+
+    def begun(self, target: UnitName) -> Usec:
+        """Say since when this agent has been stopping a target, or was last; 0 if it never has."""
+        return self._begun.get(target, Usec(0))
+
+    def was_stopping(self, target: UnitName, at: Usec) -> bool:
+        """Whether the stop of a target was under way at some time, as far as this agent has heard."""
+        has_begun = target in self._begun and self._begun[target] <= at
+        return has_begun and (self._is_stopping(target) or self._ended[target] >= at)
+
+    def _is_stopping(self, name: UnitName) -> bool:
+        return any(name in names for names in self._jobs.values())
+
+    def job_done(self, job: int) -> None:
+        """Note that a job ended, whoever asked for it."""
+        for name in self._jobs.pop(job, ()):
+            self._ended[name] = self._desk.now
+
+    def is_shut_out(self, unit: UnitName) -> bool:
+        """Whether a unit is down, or waits at its closed gate."""
+        desk = self._desk
+        return desk.seen(unit).is_still and not desk.may_be_starting(unit) and unit not in desk.passed
+
+    def would_cancel(self, provider: UnitName, units: Iterable[UnitName]) -> bool:
+        """Whether the start of one of these would end with the provider's targets, though its gate holds it.
+
+        One whose gate was open at the time does not count: it would be skipped, and told that it went well.
+        """
+        desk = self._desk
+        waiting = (name for name in units if name in self.gated and self.is_shut_out(name))
+        specs = (desk.specs[name] for name in waiting if name in desk.specs)
+        return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
+
+    def has_hit(self, unit: UnitName) -> UnitName | None:
+        """Return, once, the provider with which a run goes down that has shown only after its stop began."""
+        if unit not in self.unseen:
+            return None
+        is_stopping = self._desk.is_own_stop(unit)
+        if is_stopping and self._desk.seen(unit).is_down:
+            return None
+        provider = self.unseen.pop(unit)
+        return provider if is_stopping else None
+
+    def may_tell(self, providers: Iterable[UnitName], since: Usec) -> bool:
+        """Whether news may still come of what a stop has done that was not over before ``since``."""
+        long_ago = self._desk.now - NEWS_USEC
+        lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)
+        return any(self._is_stopping(name) or self._ended[name] >= since for name in lately)

@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What this node tells the others of its units: one is up while its hold is, and until its barrier begins.
+
+Without a hold nobody would ask whether the unit may go down; so it is up for others only after its hold is.
+"""
+
+from synod.base.ids import UnitName
+from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.restart_deps import Along
+from synod.engine.dependencies.stop_barrier import Barriers
+from synod.model.commands import Desired
+from synod.model.unit_state import DOWN_JOBS, DOWN_STATES, hold_of
+
+
+class Exports:
+    """Starts holds, and publishes what is up."""
+
+    def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers, along: Along) -> None:
+        self._desk = desk
+        self._readiness = readiness
+        self._barriers = barriers
+        self._along = along
+        self._holds: dict[UnitName, int] = {}
+        """Units whose hold was started, and the job for it."""
+        self._judged: dict[UnitName, None] = {}
+        """Units that this agent has looked at by the log of today: before, it tells nobody of them."""
+
+    def look(self, unit: UnitName) -> None:
+        """Bring what the others know of one unit in line with what it does."""
+        desk, seen, hold = self._desk, self._desk.seen(unit), self._desk.seen(hold_of(unit))
+        if not desk.are_units_read:
+            return  # until then the word of the agent before this one counts
+        spec = desk.spec(unit)
+        grant = desk.grant(unit)
+        is_ours = desk.is_settled and spec is not None and (grant is not None or not spec.is_exclusive)
+        is_held = hold.is_up  # also while it passes a reload on
+        is_bare = seen.is_up and hold.active in DOWN_STATES and not hold.job
+        if is_ours and is_bare:
+            is_coming = desk.is_being_started(unit)  # and the hold with it
+            if unit not in self._holds and unit in desk.gates and not is_coming and not desk.is_stopping:
+                self._holds[unit] = desk.run("start", hold_of(unit))
+        if is_held or not seen.is_up or unit not in desk.gates:
+            self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
+        # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
+        is_over = is_bare and not seen.job and self._barriers.is_for_a_restart(unit)
+        if is_over or (seen.is_up and (is_held or unit in desk.defiant)):
+            self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
+        is_going = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
+        # What was told before is taken back by its barrier, and what is about to stop is not told any more.
+        is_told = self._readiness.exported(unit) and unit in self._judged
+        is_going = is_going or (self._is_about_to_stop(unit) and not is_told)
+        if desk.is_settled and unit not in self._judged:
+            self._judged[unit] = None
+            if unit in desk.state.edges.named_by or unit in desk.state.edges.bound_by:
+                desk.touch([unit])  # its mirrors have waited for that
+        is_up = is_ours and is_held and seen.is_up and not is_going
+        epoch = grant.epoch if grant is not None else EPOCH_NONE
+        if (epoch if is_up else None) != self._readiness.epoch(unit):
+            is_stopping = self._barriers.is_raised(unit) or seen.job in DOWN_JOBS
+            self._along.before_news(unit, is_up=is_up)
+            self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
+        if seen.is_gone:
+            self._barriers.lower(unit)
+
+    def is_known(self, unit: UnitName) -> bool:
+        """Whether readiness is right about this node's copy of a unit: a new agent has to look first."""
+        return unit in self._judged or unit not in self._desk.specs
+
+    def _is_about_to_stop(self, unit: UnitName) -> bool:
+        """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""
+        desk, grant = self._desk, self._desk.grant(unit)
+        is_unwanted = grant is not None and (grant.is_revoked or desk.row(unit).desired is Desired.STOPPED)
+        return desk.is_being_stopped(unit) or (is_unwanted and desk.is_being_started(unit))
+
+    def job_lost(self, job: int) -> None:
+        """Note that PID 1 may never have taken a job."""
+        self._holds = {unit: number for unit, number in self._holds.items() if number != job}

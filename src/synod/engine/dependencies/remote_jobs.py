@@ -1,0 +1,184 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Orders: restart or reload a unit where it runs, asked for anywhere.
+
+An order is not a decision, so it does not pass through the log. When its answer is lost the outcome is
+unknown. A reload is passed on to all that is reloaded with the unit, and with that in turn, from the one
+node on which it began: so it ends, however the annotations go round in circles.
+"""
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.messages import Order, OrderDone
+from synod.model.commands import NodeState
+
+PATIENCE_USEC: Final = Usec(120 * USEC_PER_SEC)
+"""Longer than the 90 s that PID 1 gives a start or a stop."""
+WITH: Final = "reload-with"
+"""The verb of a reload that was passed on: it matters to nobody whether it succeeds."""
+VERBS: Final = ("restart", "reload", WITH)
+_GONE: Final = (NodeState.LOST, NodeState.FENCED, NodeState.LEFT)
+
+
+@dataclass(slots=True)
+class _Round:
+    """Reloads of several units for one client."""
+
+    left: int
+    told: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Given:
+    client: int
+    unit: UnitName
+    verb: str
+    deadline: Usec
+    missing: dict[NodeName, None] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
+    round: _Round | None = None
+    cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
+    """Nodes to which there has been no stream since, with their agents then: only those can answer."""
+    silent: list[NodeName] = field(default_factory=list)
+
+
+class Orders:
+    """Orders given by clients of this node, and orders carried out for peers."""
+
+    def __init__(self, desk: Desk, readiness: Readiness) -> None:
+        self._desk = desk
+        self._readiness = readiness
+        self._count = 0
+        self._given: dict[int, _Given] = {}
+        self._taken: dict[int, tuple[NodeName, int]] = {}
+        self._passed: dict[UnitName, None] = {}
+        """Units reloaded here because others were: that is not passed on again."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the first answer is overdue."""
+        return min(given.deadline for given in self._given.values()) if self._given else None
+
+    def give(self, client: int, unit: UnitName, verb: str) -> bool:
+        """Send an order to every node that runs the unit; return whether there is one."""
+        holders = self._readiness.runners(unit)
+        if not holders:
+            return False
+        self._count += 1
+        given = _Given(client, unit, verb, Usec(self._desk.now + PATIENCE_USEC), dict.fromkeys(holders))
+        self._given[self._count] = given
+        for node in holders:
+            self._send(node, Order(order=self._count, unit=unit, verb=verb))
+        return True
+
+    def pass_reload(self, client: int, unit: UnitName) -> None:
+        """Reload what is reloaded with a unit of this node; the client is told when all have been."""
+        with_it: dict[UnitName, None] = {unit: None}
+        queue = [] if unit in self._passed else [unit]
+        self._passed.pop(unit, None)
+        for current in queue:
+            for name in self._desk.state.edges.reloaded_with.get(current, ()):
+                if name not in with_it and self._readiness.runners(name):
+                    with_it[name] = None
+                    queue.append(name)
+        orders = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]
+        if not orders:
+            self._desk.put(Reply(client=client, status=ExitStatus.SUCCESS))
+            return
+        deadline, together = Usec(self._desk.now + PATIENCE_USEC), _Round(len(orders))
+        for node, name in orders:
+            self._count += 1
+            self._given[self._count] = _Given(client, name, "reload", deadline, {node: None}, round=together)
+            self._send(node, Order(order=self._count, unit=name, verb=WITH))
+
+    def _send(self, node: NodeName, order: Order) -> None:
+        if node == self._desk.me:
+            self.take(node, order)
+        else:
+            self._desk.send(node, order)
+
+    def take(self, peer: NodeName, order: Order) -> None:
+        """Carry out an order, once however often it arrives."""
+        if order.verb not in VERBS or (peer, order.order) in self._taken.values():
+            return
+        is_unread = not self._desk.are_units_read and self._desk.me in self._desk.row(order.unit).reports
+        if order.unit not in self._desk.specs and not is_unread:
+            self._answer(peer, order.order, "no such annotated unit")
+        else:
+            if order.verb == WITH:
+                self._passed[order.unit] = None
+            verb = "reload" if order.verb == WITH else order.verb
+            job = self._desk.run(verb, order.unit, is_ordered=verb == "restart")
+            self._taken[job] = (peer, order.order)
+
+    def job_done(self, job: int, result: str, text: str) -> None:
+        """Answer the order whose job ended."""
+        taken = self._taken.pop(job, None)
+        if taken is not None:
+            self._answer(*taken, text or result)
+
+    def _answer(self, peer: NodeName, order: int, result: str) -> None:
+        if peer == self._desk.me:
+            self.hear_done(peer, OrderDone(order=order, result=result))
+        else:
+            self._desk.send(peer, OrderDone(order=order, result=result))
+
+    def hear_done(self, peer: NodeName, message: OrderDone) -> None:
+        """Take an answer; the client is answered with the last one."""
+        given = self._given.get(message.order)
+        if given is None or peer not in given.missing:
+            return
+        del given.missing[peer]
+        if message.result != "done":
+            given.failures.append(f"{peer}: {message.result}")
+        self._conclude(message.order)
+
+    def look(self) -> None:
+        """Wait no longer for a node that is lost, or whose agent is not the one that had the order."""
+        desk = self._desk
+        for number, given in list(self._given.items()):
+            for node in [node for node in given.missing if node != desk.me]:
+                agent, row = self._readiness.agent_of(node), desk.state.nodes.get(node)
+                if node not in desk.connected and agent is not None:
+                    given.cut_off.setdefault(node, agent)
+                is_gone = not desk.is_near(node) and (row is None or row.state in _GONE)
+                if is_gone or given.cut_off.get(node, agent) != agent:
+                    del given.missing[node]
+                    given.silent.append(node)
+            self._conclude(number)
+
+    def _conclude(self, number: int) -> None:
+        given = self._given[number]
+        if given.missing:
+            return
+        del self._given[number]
+        unit, verb, failures, nodes = given.unit, given.verb, given.failures, ", ".join(given.silent)
+        texts = [f"{verb} of {unit} failed ({'; '.join(failures)})"] if failures else []
+        if nodes:
+            texts.append(f"no answer from {nodes}; whether {unit} was {verb}ed there is unknown")
+        known = ExitStatus.FAILURE if failures else ExitStatus.SUCCESS
+        self._end(given, ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
+
+    def _end(self, given: _Given, status: ExitStatus, text: str) -> None:
+        if given.round is None:
+            self._desk.put(Reply(client=given.client, status=status, text=text))
+            return
+        given.round.left -= 1
+        given.round.told += [text] if text else []
+        if not given.round.left:
+            text = "; ".join(given.round.told)
+            self._desk.put(Reply(client=given.client, status=ExitStatus.SUCCESS, text=text))
+
+    def tick(self) -> None:
+        """Report what was not answered in time as unknown."""
+        for number, given in list(self._given.items()):
+            if given.deadline <= self._desk.now:
+                given.silent += given.missing
+                given.missing.clear()
+                self._conclude(number)

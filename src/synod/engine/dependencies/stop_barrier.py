@@ -1,0 +1,432 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Barriers: a provider goes down only after what depends on it (safety rules 5.3 to 5.5).
+
+The provider's side begins when the stop job of its hold asks, and ends with the reply. The dependants' side
+stops any mirror and, by the adopted specs, every dependant with a job of its own, because a masked or
+re-annotated unit has lost its edges; it answers when nothing of them runs. A node that cannot be reached is
+waited for: only the log's word that its dependants are gone counts, never its silence.
+
+What is PartOf= the provider goes down in the same way, unless the provider comes after it: then it is left
+for later. Its stop follows from the log (model.transaction); only a restart has to be passed on from here.
+"""
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.dependencies.graph import (
+    earlier,
+    falling,
+    followers,
+    hosts,
+    is_carried,
+    is_on_its_way_down,
+    may_have,
+)
+from synod.engine.dependencies.mirror_stops import Felling
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.protocol.effects import Extend, Reply
+from synod.engine.protocol.messages import Barrier, BarrierDone
+from synod.log.protocol.interface import LogCore
+from synod.model.commands import Desired, NodeState
+from synod.model.unit_state import bound_of, hold_of, mirror_of
+
+REPEAT_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""Between repetitions of an unanswered barrier, which also gives the waiting hold more time."""
+EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
+"""Time that a hold gets with each repetition while every node that is waited for can be reached."""
+
+
+NOW: Final = Usec(0)
+NOBODY: Final = -1
+"""In the place of a client: a unit without a hold, whose barrier nobody asks for."""
+
+
+@dataclass(slots=True)
+class _Own:
+    """A barrier of a provider on this node."""
+
+    barrier: int
+    unit: UnitName
+    client: int
+    begun: Usec
+    followers: list[UnitName]
+    is_restart: bool = False
+    done: dict[NodeName, None] = field(default_factory=dict)
+    missing: list[NodeName] = field(default_factory=list)
+    repeat_at: Usec = NOW
+    is_answered: bool = False
+
+
+@dataclass(slots=True)
+class _Served:
+    """A peer's barrier that this node works on."""
+
+    peer: NodeName
+    boot: str
+    """The peer's incarnation: with it goes the barrier."""
+    barrier: int
+    unit: UnitName
+    begun: Usec
+    followers: list[UnitName]
+    is_restart: bool = False
+    jobs: dict[int, None] = field(default_factory=dict)
+
+
+class Barriers:
+    """Both sides of every barrier."""
+
+    def __init__(self, desk: Desk, readiness: Readiness, ledger: LogCore) -> None:
+        self._desk = desk
+        self._readiness = readiness
+        self._ledger = ledger
+        self._count = 0
+        self._own: dict[UnitName, _Own] = {}
+        self._served: dict[tuple[NodeName, UnitName], _Served] = {}
+        self.paused: dict[UnitName, UnitName] = {}
+        """Units that went or go down, and because of whom; they come back with it (safety rule 6.4)."""
+        self.felling: Final = Felling(desk)
+        self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
+        """Restarts that the restart of another unit asks for, which is named second."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the next repetition is due."""
+        if not self._own:
+            return None
+        return min((own.repeat_at for own in self._own.values() if not own.is_answered), default=None)
+
+    @property
+    def going(self) -> frozenset[UnitName]:
+        """The providers whose barriers are raised or served here."""
+        return frozenset([*self._own, *(served.unit for served in self._served.values())])
+
+    def is_raised(self, unit: UnitName) -> bool:
+        """Whether a provider on this node is about to go down."""
+        return unit in self._own
+
+    def is_awaited(self, unit: UnitName) -> bool:
+        """Whether a unit's barrier is raised, and something has yet to go down for it."""
+        return unit in self._own and not self._own[unit].is_answered
+
+    def is_for_a_restart(self, unit: UnitName) -> bool:
+        """Whether a unit's barrier is raised, and not for a stop."""
+        return unit in self._own and self._own[unit].is_restart
+
+    def is_served(self, unit: UnitName) -> bool:
+        """Whether this node is stopping what depends on a provider."""
+        return any(served.unit == unit for served in self._served.values())
+
+    # The provider's side
+
+    def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:
+        """Begin the barrier of a unit of this node, for the hold that asks.
+
+        What the node knows of the hold is not older than the question (requests.ReleaseHold): that it is up
+        means, from now on, that it is up again.
+        """
+        known = self._own.get(unit)
+        if known is not None:
+            known.client, known.is_answered, known.is_restart = client, False, is_restart
+        else:
+            self._count += 1
+            later = followers(self._desk, unit)
+            self._own[unit] = _Own(self._count, unit, client, self._desk.now, later, is_restart)
+        grant = self._desk.grant(unit)
+        epoch = grant.epoch if grant is not None else EPOCH_NONE
+        if self._readiness.exported(unit):
+            self._readiness.publish(unit, epoch, is_up=False, is_stopping=True)
+        self._call(self._own[unit])
+
+    def is_clear(self, unit: UnitName) -> bool:
+        """Whether a unit may get a stop job: its hold will ask, or its dependants are down already.
+
+        There is no hold for a start whose gate was closed again before it was over; and without its
+        annotation a unit does not wait for the one that it has.
+        """
+        is_forgotten = self._desk.are_units_read and unit not in self._desk.specs
+        if self._desk.seen(hold_of(unit)).is_up and not is_forgotten:
+            return True
+        if unit not in self._own:
+            self.raise_(unit, NOBODY)
+        return unit not in self._own or self._own[unit].is_answered
+
+    def _call(self, own: _Own) -> None:
+        own.repeat_at = Usec(self._desk.now + REPEAT_USEC)
+        missing = self._missing(own)
+        for peer in missing:
+            if peer == self._desk.me:
+                self.serve(peer, _call_of(own))
+            else:
+                self._desk.send(peer, _call_of(own))
+        is_waited_for = not own.is_answered and bool(missing) and own.client != NOBODY
+        if is_waited_for and all(map(self._desk.is_near, missing)):
+            self._desk.put(Extend(client=own.client, span=EXTENSION_USEC))
+        return self._progress(own)
+
+    def _missing(self, own: _Own) -> list[NodeName]:
+        missing = [node for node in self._audience(own) if node not in own.done]
+        if self._desk.yields(own.unit):
+            # The lease is running out: who cannot be reached cannot be waited for (safety rule 3.2).
+            return list(filter(self._desk.is_near, missing))
+        return missing
+
+    def _audience(self, own: _Own) -> list[NodeName]:
+        """List the nodes that may run something which depends on the unit.
+
+        The log may be ahead of what this node has heard of it: who has such a unit is asked as well.
+        """
+        state, nodes = self._desk.state, dict[NodeName, None]()
+        restarted = earlier(self._desk, own.unit) if own.is_restart else ()
+        for name in (*self._dependants(own.unit), *restarted):
+            row = state.rows.get(name)
+            if row is None:
+                continue
+            nodes |= dict.fromkeys(grant.node for grant in row.grants.values()) | dict.fromkeys(row.found)
+            nodes |= dict.fromkeys(self._readiness.claimants(name))
+            nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(own, node))
+            if row.spec is not None and not row.spec.is_exclusive:
+                nodes |= dict.fromkeys(node for node in row.reports if may_have(row, state.nodes[node]))
+        if not self._desk.yields(own.unit):  # what is left of the lease is not spent on mere order
+            nodes |= dict.fromkeys(hosts(self._desk, self._readiness, own.followers))
+        nodes |= {self._desk.me: None}
+        return [node for node in nodes if node in state.nodes]
+
+    def _may_be_ahead(self, own: _Own, node: NodeName) -> bool:
+        """Whether a node may have been given something since this one last heard of the log.
+
+        Who can be reached says so at once. Who cannot is waited for until the log has spoken since: a node
+        that is cut off from it notices within the longest time between elections.
+        """
+        if self._desk.now < own.begun + self._ledger.timing.election_max:
+            return node in self._desk.connected or self._is_online(node)
+        return node not in self._desk.connected and self._is_online(node) and not self._ledger.quorate
+
+    def _is_online(self, node: NodeName) -> bool:
+        return self._desk.state.nodes[node].state is NodeState.ONLINE
+
+    def _dependants(self, unit: UnitName) -> list[UnitName]:
+        """List what has to be down before the unit: what goes with it, or comes after it and stops too."""
+        fallen = falling(self._desk, unit)
+        later = [
+            name
+            for name in self._desk.state.edges.before.get(unit, {})
+            if name not in fallen
+            and (self._desk.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
+        ]
+        return [*fallen, *later]
+
+    def _is_restarted_by(self, unit: UnitName, name: UnitName) -> bool:
+        """Whether one unit restarts because of another one, as the node of either knows."""
+        is_head = self.is_for_a_restart(name) and unit in earlier(self._desk, name)
+        return is_head or (unit, name) in self._restarts.values()
+
+    def announced(self, peer: NodeName) -> None:
+        """Ask a peer again that can answer from now on."""
+        for own in self._own.values():
+            if not own.is_answered and peer in self._missing(own):
+                self._desk.send(peer, _call_of(own))
+
+    def hear_done(self, peer: NodeName, message: BarrierDone) -> None:
+        """Take a dependants' side's answer."""
+        own = self._own.get(message.unit)
+        if own is not None and own.barrier == message.barrier:
+            own.done[peer] = None
+            self._progress(own)
+
+    def _progress(self, own: _Own) -> None:
+        # Whether other instances carry the dependants is decided where those run: there the barriers of two
+        # instances that stop at once come one after the other.
+        own.missing = [] if own.is_answered else self._missing(own)
+        if own.is_answered or own.missing:
+            return
+        if self._left(own.unit):
+            # What carried them is gone since this node answered, and mirrors rest while a barrier is raised.
+            own.done.pop(self._desk.me, None)
+            self._call(own)
+        else:
+            own.is_answered = True
+            if own.client == NOBODY:
+                self._desk.touch([own.unit])
+                self.unit_seen()
+            else:
+                self._desk.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
+
+    def unanswered(self, client: int) -> UnitName | None:
+        """Name the unit whose hold hung up before its barrier was done, and let it go."""
+        for unit, own in self._own.items():
+            if own.client == client and not own.is_answered:
+                own.is_answered = True
+                self._desk.touch([unit])
+                return unit
+        return None
+
+    def lower(self, unit: UnitName) -> None:
+        """End the barrier of a unit: it is down, or it came up again."""
+        own = self._own.get(unit)
+        if own is not None and own.is_answered:
+            del self._own[unit]
+            self._desk.touch([unit])
+
+    def tick(self) -> None:
+        """Repeat what is unanswered: messages are lost with streams."""
+        for own in list(self._own.values()):
+            if not own.is_answered and own.repeat_at <= self._desk.now:
+                self._call(own)
+
+    # The dependants' side
+
+    def serve(self, peer: NodeName, message: Barrier) -> None:
+        """Stop what depends on a peer's provider."""
+        key = (peer, message.unit)
+        known = self._served.get(key)
+        if known is not None and known.barrier == message.barrier:
+            return self._serve_further(known)  # what ran on after a stop job may be due for the next one
+        self._readiness.retract(peer, message.unit)
+        desk, later = self._desk, followers(self._desk, message.unit)
+        served = self._served[key] = _Served(
+            peer, self._boot(peer), message.barrier, message.unit, desk.now, later, message.is_restart
+        )
+        fallen, is_back_soon = falling(desk, message.unit), desk.row(message.unit).is_wanted
+        is_spared = (message.is_restart or is_back_soon) and self.felling.would_cancel(message.unit, fallen)
+        # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
+        for target in map(desk.seen, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))):
+            # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
+            is_waiting = target.is_down and target.job == "start"
+            if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
+                served.jobs[self.felling.stop(message.unit, target.unit)] = None
+        for name in fallen:
+            if self.felling.is_shut_out(name):
+                continue
+            if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
+                continue
+            is_seen = not desk.seen(name).is_gone or desk.is_being_started(name)
+            (self.paused if is_seen else self.felling.unseen)[name] = message.unit
+            if self._may_stop(name):
+                served.jobs[desk.stop(name)] = None
+        desk.touch([message.unit])
+        return self._serve_further(served)
+
+    def job_done(self, job: int) -> None:
+        """Note that a job ended, whoever asked for it."""
+        self.felling.job_done(job)
+        if job in self._restarts:
+            self._desk.touch(self._restarts.pop(job)[:1])
+        for served in list(self._served.values()):
+            if job in served.jobs:
+                del served.jobs[job]
+                self._serve_further(served)
+
+    def unit_seen(self) -> None:
+        """Look again whether the dependants are gone, or can stay."""
+        for served in list(self._served.values()):
+            self._serve_further(served)
+
+    def _serve_further(self, served: _Served) -> None:
+        desk = self._desk
+        if served.jobs or self._served.get((served.peer, served.unit)) is not served:
+            return  # the end of one barrier may have ended the next of a caller's list
+        left = self._left(served.unit)
+        if left:
+            self._stop_again(served, left)
+            return
+        if self._awaits_followers(served):
+            return
+        if served.is_restart and not self._readiness.is_confirmed(served.unit):
+            self._restart_earlier(served.unit)
+        del self._served[(served.peer, served.unit)]
+        desk.touch([served.unit, *self._dependants(served.unit)])
+        if served.peer == desk.me:
+            self.hear_done(desk.me, BarrierDone(barrier=served.barrier, unit=served.unit))
+        else:
+            desk.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
+
+    def _awaits_followers(self, served: _Served) -> bool:
+        going = (name for name in served.followers if is_on_its_way_down(self._desk, name, served.begun))
+        return any(not self._is_carried(name, served.unit) for name in going)
+
+    def _is_carried(self, unit: UnitName, provider: UnitName) -> bool:
+        return is_carried(self._desk, self._readiness, unit, provider)
+
+    def _left(self, provider: UnitName) -> list[UnitName]:
+        """List what has yet to go down here before a provider may."""
+        there = (name for name in self._dependants(provider) if self._is_in_the_way(provider, name))
+        return [name for name in there if not self._is_carried(name, provider)]
+
+    def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
+        """Whether something of a dependant runs that has to be down first.
+
+        One that is being started waits at its closed gate. One that only comes after the provider matters
+        while it is on its way down itself.
+        """
+        seen = self._desk.seen(unit)
+        if seen.is_down and not seen.is_populated and seen.job in ("", "start"):
+            return False
+        if unit in falling(self._desk, provider):
+            is_later = unit in self._desk.state.edges.before.get(provider, {})
+            return is_later or not self._is_leading(unit, provider)
+        return seen.job == "stop" or seen.active == "deactivating" or self._desk.grant(unit) is not None
+
+    def _stop_again(self, served: _Served, units: list[UnitName]) -> None:
+        """Repeat the stop of dependants whose stop job failed, or was cancelled by somebody's start job."""
+        fallen = falling(self._desk, served.unit)
+        for name in units:
+            seen = self._desk.seen(name)
+            is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
+            own = self._own[name] if self._is_leading(name, served.unit) else None
+            has_job = own is not None and own.client != NOBODY and bool(seen.job or not own.is_answered)
+            is_ours = name in fallen or self._desk.is_stopping  # then the keeper makes no jobs
+            is_due = is_ours and not is_stopping and not has_job and name not in self._desk.defiant
+            if is_due and not seen.is_unclear and self._may_stop(name):
+                self.paused[name] = served.unit
+                served.jobs[self._desk.stop(name)] = None
+
+    def _may_stop(self, unit: UnitName) -> bool:
+        """Whether what depends on a dependant is asked: what ran on after a stop has no hold that would."""
+        return not self._desk.seen(unit).is_up or self.is_clear(unit)
+
+    def _is_leading(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a unit goes down already, by a job of its own, and the provider goes with it."""
+        edges = self._desk.state.edges
+        return self.is_raised(unit) and any(
+            provider in index.get(unit, {}) for index in (edges.stopped_with, edges.needed_by)
+        )
+
+    def _restart_earlier(self, unit: UnitName) -> None:
+        """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
+        for name in earlier(self._desk, unit):
+            # In the place of a stop job a restart would not wait for the hold, and its barrier.
+            if self._desk.seen(name).is_up and not self._desk.is_being_stopped(name):
+                self._restarts[self._desk.run("restart", name)] = (name, unit)
+                # Told before the answer to the barrier: the provider waits for it from now on.
+                if self._readiness.exported(name):
+                    grant = self._desk.grant(name)
+                    epoch = grant.epoch if grant is not None else EPOCH_NONE
+                    self._readiness.publish(name, epoch, is_up=False, is_stopping=True)
+
+    def is_restarted(self, unit: UnitName) -> bool:
+        """Whether a unit restarts because of one that comes after it."""
+        return any(unit == name for name, _ in self._restarts.values())
+
+    # Together
+
+    def recheck(self) -> None:
+        """Look again at what is unanswered: the log may say that no answer comes, or that nobody waits."""
+        heard = {self._desk.me, *self._desk.connected}  # these will answer; and hundreds may wait for them
+        for own in [own for own in self._own.values() if own.missing and heard.isdisjoint(own.missing)]:
+            self._progress(own)
+        for key, served in list(self._served.items()):
+            if self._boot(served.peer) != served.boot:
+                del self._served[key]
+                self._desk.touch([served.unit, *self._dependants(served.unit)])
+
+    def _boot(self, node: NodeName) -> str:
+        row = self._desk.state.nodes.get(node)
+        return row.boot if row is not None else ""
+
+
+def _call_of(own: _Own) -> Barrier:
+    return Barrier(barrier=own.barrier, unit=own.unit, epoch=EPOCH_NONE, is_restart=own.is_restart)

@@ -1,0 +1,230 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Starts that PID 1 calls off after their gates have said the wish: it is taken back with them.
+
+Gates whose start is gone: they stay for a moment, for the next one.
+
+PID 1 gives a new start the gate that is still running. If that has its answer already, nobody hears of the
+start: it is skipped, and systemctl says that it went well. No answer can rule that out. But the next line of
+a script comes just when the agent has learnt of the last one, so the answer is not given then.
+"""
+
+from collections.abc import Callable, Container
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.conflicts import is_contested
+from synod.engine.dependencies.start_check import Judge
+from synod.engine.jobs.request_state import Waiting
+from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.requests import Place
+from synod.engine.units.exclusive import Keeper
+from synod.model.commands import Desired, Wish
+
+NO_START: Final = ("", "stop")
+"""Types of a unit's job by which nobody waits for its gate."""
+STAY_USEC: Final = Usec(350 * USEC_PER_MSEC)
+"""Longer than the next command takes, and no time that a script would sleep."""
+
+
+class CallOffs:
+    """Tells a start that somebody has ended from one that the cluster has."""
+
+    def __init__(self, desk: Desk, judge: Judge, keeper: Keeper, proposals: Proposals) -> None:
+        self._desk = desk
+        self._judge = judge
+        self._keeper = keeper
+        self._proposals = proposals
+        self._asking: dict[UnitName, Waiting] = {}
+        """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
+        self._passed: dict[UnitName, Waiting] = {}
+        """The requests of starts that have passed their gates and have yet to begin."""
+        self._dropped: dict[UnitName, bool] = {}
+        """Starts past their gates whose job was dropped, and whether the gate was open then."""
+        keeper.undecided.extend((self._asking, self._dropped))
+
+    def passed(self, one: Waiting) -> None:
+        """Note that a gate was answered: until its unit has begun, the start may still be called off."""
+        self._passed[one.unit] = one
+        self._desk.passed[one.unit] = None
+        self._settle(one.unit)
+
+    def job_dropped(self, unit: UnitName) -> None:
+        """Note that a job was dropped; one that finds the gate closed again ends like any other."""
+        if unit in self._desk.passed:
+            self._dropped[unit] = self._keeper.is_open(unit)
+        if unit in self._asking or unit in self._desk.passed:
+            self._desk.doubt(unit)
+
+    def is_unsure(self, one: Waiting) -> bool:
+        """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
+        return one.unit in self._asking and self._desk.is_in_doubt(one.unit)
+
+    def look(self, waiting: Container[int]) -> None:
+        """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
+        for unit in [unit for unit, one in self._asking.items() if one.client not in waiting]:
+            self._let_go(unit)
+        for unit, one in list(self._passed.items()):
+            is_off = unit in self._dropped and self._look_at_dropped(one)
+            if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
+                del self._passed[unit], self._desk.passed[unit]
+                self._settle(unit)
+
+    def _settle(self, unit: UnitName) -> None:
+        """Let the keeper go on; a start that never began looks like one that a condition has skipped."""
+        if self._dropped.pop(unit, None) is None:
+            return
+        seen = self._desk.seen(unit)
+        if seen.is_gone and seen.was_skipped:
+            self._keeper.forgive(unit)
+        self._desk.touch([unit])
+
+    def _look_at_dropped(self, one: Waiting) -> bool:
+        """Take a wish back if its start had not begun, else that is a stop (engine.jobs.restart); say if so."""
+        unit, seen = one.unit, self._desk.seen(one.unit)
+        if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
+            self.take_back(one)
+            return True
+        if not self._desk.is_in_doubt(unit):
+            self._settle(unit)
+        return False
+
+    def is_called_off(self, one: Waiting) -> bool:
+        """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
+        if not isinstance(one.request, Place):
+            return False
+        unit = one.unit
+        is_past = self._keeper.is_open(unit) and not self._desk.seen(unit).is_still
+        is_gone = self._is_gone(one, is_past=is_past or self._keeper.is_starting(unit))
+        if one.has_job:
+            self._asking[unit] = one
+        elif self._asking.get(unit) is one:
+            self._let_go(unit)
+        return is_gone
+
+    def _let_go(self, unit: UnitName) -> None:
+        del self._asking[unit]
+        if self._desk.seen(unit).is_gone:
+            self._desk.touch([unit])
+
+    def _is_gone(self, one: Waiting, *, is_past: bool) -> bool:
+        """Follow a start from its question on; the answer waits until there is a wish to take back.
+
+        ``is_past`` says that the unit may have begun: then it ends as any other does.
+        """
+        desk, seen = self._desk, self._desk.seen(one.unit)
+        # A claim needs no wish, but without its start there is none, and the gate would never open.
+        if one.is_committed and one.revision == 0 and not is_contested(desk, one.unit):
+            one.has_job = False
+            return False
+        if seen.is_unclear:
+            return False
+        one.is_off = one.is_off and seen.is_gone
+        if not one.is_off:  # else what has happened since is not what has ended it
+            self._follow(one, is_past=is_past)
+        is_due = one.is_committed and desk.is_settled
+        if not one.has_job or not seen.is_gone or (one.is_off and not is_due):
+            one.is_read = False
+        elif not one.is_read:  # late news may tell of the start before this one, or not yet of the next
+            one.is_read = True
+            desk.doubt(one.unit)
+        is_sure = one.is_read and not desk.is_in_doubt(one.unit)
+        one.is_off = one.is_off or is_sure
+        return is_sure and is_due
+
+    def _follow(self, one: Waiting, *, is_past: bool) -> None:
+        seen = self._desk.seen(one.unit)
+        one.has_job = one.has_job or bool(seen.job)
+        one.has_joined = one.has_joined or seen.active == "activating"
+        is_done = one.has_joined and seen.is_gone and seen.has_worked
+        if is_done or is_past or self.has_other_cause(one.unit, one.asked_at):
+            one.has_job = False  # whatever has ended it was no word of anybody
+
+    def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
+        """Whether a start that was there at ``since``, and ends now, does so by nobody's word.
+
+        The want of a lease is no such cause: what waits at its gate goes on waiting.
+        """
+        desk = self._desk
+        is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit, since=since)
+        is_going = desk.is_stopping or desk.is_leaving or not desk.is_settled
+        return is_ours or is_going or unit not in desk.specs
+
+    def take_back(self, one: Waiting) -> None:
+        """Take back the wish of a start that was called off before it began, unless others have it too."""
+        if self._is_own_wish(one.unit, one.revision):
+            self._deny(one.unit, lambda _: None)
+
+    def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
+        """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
+        is_off = self._desk.seen(unit).is_gone and not self.has_other_cause(unit)
+        if is_off and self._is_own_wish(unit, revision):
+            self._deny(unit, done)
+        else:
+            done(unit)
+
+    def _is_own_wish(self, unit: UnitName, revision: int) -> bool:
+        row = self._desk.row(unit)
+        is_last = 0 < revision == row.revision and row.desired is Desired.STARTED
+        return is_last and (self._desk.grant(unit) is not None or not row.grants)
+
+    def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
+        def settled(_: object) -> None:
+            self._desk.touch([unit])  # refused, it lets the gate open again
+            done(unit)
+
+        me, revision = self._desk.me, self._desk.row(unit).revision
+        denial = Wish(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_called_off=True)
+        self._proposals.put(denial, settled)
+        self._desk.touch([unit])  # a gate that is open is closed
+
+
+@dataclass(slots=True)
+class _Spare:
+    unit: UnitName
+    text: str
+    until: Usec
+    is_read: bool = False
+
+
+class Spares:
+    """The gates that wait for nothing but a start."""
+
+    def __init__(self, desk: Desk) -> None:
+        self._desk = desk
+        self._spares: dict[int, _Spare] = {}
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the first of them has stayed long enough."""
+        if not self._spares:
+            return None
+        return min((one.until for one in self._spares.values() if not one.is_read), default=None)
+
+    def keep(self, client: int, unit: UnitName, text: str) -> None:
+        """Put off the answer to a gate."""
+        self._spares[client] = _Spare(unit, text, Usec(self._desk.now + STAY_USEC))
+
+    def gone(self, client: int) -> None:
+        """Forget a client that hung up."""
+        self._spares.pop(client, None)
+
+    def look(self) -> dict[int, Place]:
+        """Answer those that nobody has joined; return the questions of the others, which are new ones."""
+        desk, joined = self._desk, dict[int, Place]()
+        for client, one in list(self._spares.items()):
+            seen = desk.seen(one.unit)
+            if seen.job not in NO_START and not seen.is_unclear:
+                del self._spares[client]
+                joined[client] = Place(unit=one.unit, job=seen.job)
+            elif one.unit in desk.gates or (one.is_read and not desk.is_in_doubt(one.unit)):
+                del self._spares[client]
+                desk.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
+            elif not one.is_read and one.until <= desk.now:  # news of a start are put off
+                one.is_read = True
+                desk.doubt(one.unit)
+        return joined

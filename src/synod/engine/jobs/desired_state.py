@@ -1,0 +1,369 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The wish behind a client's question (safety rule 6.1): whether the log needs it, and when it is said.
+
+Starts that need no wish by what this node has heard of the log, which may be of a moment ago.
+
+A stop may be over, and answered, before this node hears of it. So an empty entry is sent after such a start:
+what comes before that in the log counts as said before the start, as it would with a wish. A wish in its
+place would do harm: it may be committed when the start has long been answered, and undo a later stop.
+
+What the boot of this node asked for: a wish only where the log has none (safety rule 6.3).
+
+The time of grace of a start that looks hopeless: what it lacks may be on its way into the log.
+"""
+
+from collections.abc import Callable, Container, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import UnitName
+from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.start_check import Judge
+from synod.engine.jobs.prefetch import Herald
+from synod.engine.jobs.request_state import Waiting
+from synod.engine.jobs.stale_awaits import GATE_USEC, Leftovers
+from synod.engine.jobs.waiters import Lobby
+from synod.engine.protocol.requests import Place, StartUnits, StopUnits, Want
+from synod.model.commands import Desired, NoOp, Wish
+from synod.model.recovery import is_held_up
+from synod.model.rows import barred
+from synod.model.spec import UnitSpec
+from synod.model.state import Change
+from synod.model.tickets import lack
+from synod.model.transaction import Wishes, holder, pulled_in
+
+SILENCE_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""A peer whose stream is still there after so long has been heard meanwhile."""
+NEWS_USEC: Final = Usec(2 * USEC_PER_SEC)
+"""How long a unit that is new to the log is not given up: the first instance of a template is reported by
+one node, and by the others when they have heard of it.
+"""
+TOGETHER_USEC: Final = Usec(500 * USEC_PER_MSEC)
+"""How long a start waits for that of a unit it is colocated with: both may be in one transaction."""
+AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
+"""How long the wish of a boot is repeated: a quorum may boot slower than this node."""
+
+
+@dataclass(slots=True)
+class _Start:
+    one: Waiting
+    units: list[UnitName]
+    applied: int
+    """The last entry by which they need no wish."""
+    proposal: int = 0
+
+
+class Unsaid:
+    """Follows each such start until its node has caught up."""
+
+    def __init__(
+        self,
+        desk: Desk,
+        proposals: Proposals,
+        is_idle: Callable[[UnitName], bool],
+        decided: Callable[[Waiting, bool], None],
+    ) -> None:
+        """``decided`` is told, once, whether a start needs its wish after all."""
+        self._desk = desk
+        self._proposals = proposals
+        self._is_idle = is_idle
+        self._decided = decided
+        self._starts: dict[int, _Start] = {}
+
+    def enter(self, one: Waiting, units: list[UnitName]) -> None:
+        """Note that no wish was said for units."""
+        if units:
+            self._starts[one.client] = _Start(one, units, self._desk.state.applied)
+
+    def is_too_early(self, one: Waiting, *, is_confirmed: bool) -> bool:
+        """Whether it is old news, perhaps, that a unit runs; without a quorum its node's word will do."""
+        is_heard = is_confirmed and one.asked_at + SILENCE_USEC <= self._desk.now
+        return one.client in self._starts and not is_heard
+
+    def check(self, one: Waiting) -> None:
+        """Look at a start before its verdict."""
+        start = self._starts.get(one.client)
+        if start is None:
+            return
+        if self._is_stopped_here(start):
+            self._decide(start, is_needed=False)
+        elif start.applied != self._desk.state.applied and not one.is_saying and self._is_asked_for(one):
+            start.applied = self._desk.state.applied
+            if any(map(self._is_idle, start.units)):
+                self._decide(start, is_needed=True)
+
+    def look(self, waiting: Container[int]) -> None:
+        """Send the entries; a start that was answered at once costs none."""
+        for start in list(self._starts.values()):
+            if start.one.client not in waiting:
+                self._forget(start)
+            elif not start.proposal and not start.one.is_saying:
+                self._send(start)
+
+    def _is_stopped_here(self, start: _Start) -> bool:
+        """Whether a stop is known to be the later word, in whatever order the two reach the log."""
+        rows = self._desk.state.rows
+        reached = (name for unit in start.units if unit in rows for name in pulled_in(rows, unit))
+        return any(self._proposals.wished(name) is Desired.STOPPED for name in reached)
+
+    def _is_asked_for(self, one: Waiting) -> bool:
+        """Whether a start is still there: a gate outlives one that is cancelled."""
+        return not isinstance(one.request, Place) or bool(self._desk.seen(one.unit).job)
+
+    def _send(self, start: _Start) -> None:
+        one = start.one
+
+        def settled(change: object) -> None:
+            start.proposal = 0
+            if change is not None and self._starts.get(one.client) is start:  # else it is sent anew
+                self.check(one)
+                if self._starts.get(one.client) is start:
+                    self._decide(start, is_needed=False)
+
+        start.proposal = self._proposals.put(NoOp(), settled)
+
+    def _decide(self, start: _Start, *, is_needed: bool) -> None:
+        self._forget(start)
+        self._decided(start.one, is_needed)
+
+    def _forget(self, start: _Start) -> None:
+        del self._starts[start.one.client]
+        if start.proposal:
+            self._proposals.withdraw(start.proposal)
+
+
+class Grace:
+    """Knows which units are new."""
+
+    def __init__(self, desk: Desk) -> None:
+        self._desk = desk
+        self._met: dict[UnitName, Usec] = {}
+        """When units came into the log that were not in it when this node began to follow it."""
+
+    def meet(self, unit: UnitName) -> None:
+        """Note that an entry of the log named a unit."""
+        if unit in self._desk.state.rows:
+            self._met.setdefault(unit, self._desk.now if self._desk.is_registered else NEVER)
+        else:
+            self._met.pop(unit, None)
+
+    def until(self, unit: UnitName) -> Usec:
+        """Say until when other nodes may still report a unit."""
+        if not self._desk.row(unit).reports:
+            return Usec(self._desk.now + NEWS_USEC)
+        met = self._met.get(unit, NEVER)
+        if met != NEVER and met + NEWS_USEC > self._desk.now:
+            return Usec(met + NEWS_USEC)
+        spec = self._desk.row(unit).spec
+        partners = spec.colocate_with if spec is not None else ()
+        is_alone = any(not self._desk.row(name).is_wanted for name in partners)
+        return Usec(self._desk.now + TOGETHER_USEC) if is_alone else NEVER
+
+
+class Wishing:
+    """Brings wishes into the log; ``Waiting.is_committed`` tells when one is there."""
+
+    def __init__(
+        self,
+        desk: Desk,
+        readiness: Readiness,
+        judge: Judge,
+        proposals: Proposals,
+        herald: Herald,
+        leftovers: Leftovers,
+        lobby: Lobby,
+    ) -> None:
+        self._desk = desk
+        self._readiness = readiness
+        self._judge = judge
+        self._proposals = proposals
+        self._herald = herald
+        self._leftovers = leftovers
+        self._lobby = lobby
+        self.unsaid: Final = Unsaid(desk, proposals, self._is_idle, self._caught_up)
+
+    def begin(self, one: Waiting) -> None:
+        """Say the wish of a client now, or put it off."""
+        if isinstance(one.request, Want) and self._is_left_out(one.unit):
+            text = f"{one.unit} is left out: the same start starts a unit that conflicts with it"
+            self._lobby.end(one, ExitStatus.FAILURE, text)
+        elif isinstance(one.request, Want):
+            one.wish_at = Usec(self._desk.now + GATE_USEC)
+        elif self._is_log_behind(one):
+            one.wish_at = Usec(self._desk.now + NEWS_USEC)
+        else:
+            self._say(one)
+
+    def _is_left_out(self, provider: UnitName) -> bool:
+        """Whether no unit of this node would start a provider; an await does not say whose it is."""
+        desk = self._desk
+        users = [name for name in desk.state.edges.named_by.get(provider, ()) if name in desk.specs]
+        return bool(users) and all(self._leaves_out(name, provider) for name in users)
+
+    def _leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
+        state = self._desk.state
+        return Wishes(state.rows, state.edges, state.applied).leaves_out(unit, provider)
+
+    def break_tie(self, one: Waiting) -> None:
+        """Let the log decide between two claims: the later word counts."""
+        one.is_committed = False
+        self._propose(one, [one.unit], Desired.STARTED)
+
+    def look_at(self, one: Waiting) -> None:
+        """Say the wish of a client that waits, if it has turned out to be needed."""
+        self.unsaid.check(one)
+        if one.wish_at != NEVER:
+            self._say_when_due(one)
+
+    def _say_when_due(self, one: Waiting) -> None:
+        """Say a wish that was put off, if the reason for that is gone or its time is up."""
+        if isinstance(one.request, Want):
+            is_due = self._desk.is_settled and not self._is_idle(one.unit)  # a gate has said it
+        else:
+            is_due = not self._is_log_behind(one)
+        if is_due or one.wish_at <= self._desk.now:
+            one.wish_at = NEVER
+            if isinstance(one.request, Want) and self._leftovers.is_wished(one.unit, one.asked_at):
+                one.is_committed = True
+            else:
+                self._say(one)
+
+    def _is_log_behind(self, one: Waiting) -> bool:
+        """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
+        spec = self._desk.spec(one.unit) if not isinstance(one.request, StopUnits) else None
+        rows = map(self._desk.row, spec.requisite if spec is not None else ())
+        unsaid = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
+        return any(self._readiness.is_up(row.unit) for row in unsaid)
+
+    def _say(self, one: Waiting) -> None:
+        request = one.request
+        if isinstance(request, StopUnits):
+            return self._propose(one, [request.unit], Desired.STOPPED)
+        spec = self._desk.spec(request.unit)
+        if isinstance(request, Place) and spec is not None and not spec.is_exclusive:
+            here = self._desk.state.nodes.get(self._desk.me)
+            reason = barred(spec, here) if here is not None else ""
+            if self._desk.row(request.unit).lacks:
+                reason = f"it needs {lack(self._desk.row(request.unit), self._desk.state.tickets)}"
+            if reason:
+                return self._lobby.end(one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}")
+            one.overrules = self._desk.row(request.unit).revision
+            if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
+                return self._propose(one, [request.unit], Desired.STARTED)
+            providers = tuple(name for name in spec.pulled_in if not self._leaves_out(one.unit, name))
+            return self._say_if_needed(one, providers, self._lacking(spec))
+        known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
+        is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
+        # What a new agent has replayed so far may be of long ago.
+        if is_for_all or not self._desk.is_registered:
+            return self._propose(one, [request.unit], Desired.STARTED)
+        return self._say_if_needed(one, (request.unit,))
+
+    def _say_if_needed(
+        self, one: Waiting, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
+    ) -> None:
+        idle = dict.fromkeys((*lacking, *filter(self._is_idle, units)))
+        one.said |= idle
+        self.unsaid.enter(one, [name for name in units if name not in one.said])
+        if idle or not isinstance(one.request, StartUnits):  # synodctl has the log's word, or none
+            self._propose(one, list(idle), Desired.STARTED)
+
+    def _caught_up(self, one: Waiting, is_needed: bool) -> None:
+        if one.client not in self._lobby.waiting:
+            return
+        if is_needed:
+            one.is_committed = False
+            self.begin(one)
+        elif not one.is_saying:
+            self._note_said(one)
+
+    def _is_idle(self, unit: UnitName) -> bool:
+        """Whether saying "start" would change anything."""
+        rows = self._desk.state.rows
+        if unit not in rows or rows[unit].spec is None:
+            return True
+        for name in pulled_in(rows, unit):
+            row = rows[name]
+            if (row.desired is Desired.STOPPED or row.held) and self._desk.is_exclusive(unit):
+                return True  # also while instances are up that have yet to carry out that stop
+            is_idle = (
+                (not row.is_wanted or row.kept is not None or is_held_up(row, self._desk.state.nodes))
+                if row.spec is None or row.spec.is_exclusive
+                else not self._readiness.is_up(name)
+            )
+            if is_idle or holder(rows, name) is not None or self._proposals.wished(name) is Desired.STOPPED:
+                return True
+            if row.spec is not None and self._lacking(row.spec):
+                return True
+        return False
+
+    def _lacking(self, spec: UnitSpec) -> list[UnitName]:
+        """Name what runs everywhere and is up, but not as often, or not where, a unit needs it."""
+        desk, is_homeless = self._desk, spec.is_exclusive and not self._desk.row(spec.unit).grants
+        named = (*(share.unit for share in spec.shares), *spec.colocate_with)
+        free = (name for name in named if name in spec.pulled_in and not desk.is_exclusive(name))
+        return [
+            name for name in free
+            if not self._readiness.serves(name, spec) or (name in spec.colocate_with and is_homeless)
+        ]  # fmt: skip
+
+    def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
+        if not units:
+            self._note_said(one)
+            return
+        left, one.is_saying = dict.fromkeys(units), True
+        for unit in units:
+
+            def settled(change: Change | None, unit: UnitName = unit) -> None:
+                left.pop(unit, None)
+                if change is None or one.client not in self._lobby.waiting:
+                    return
+                if change.refusal:
+                    self._lobby.end(one, ExitStatus.FAILURE, change.refusal)
+                    return
+                if isinstance(one.request, Place) and not left:
+                    self._leftovers.wished(one.unit, one.asked_at)
+                one.revision = self._desk.row(one.unit).revision if unit == one.unit else one.revision
+                if not left:
+                    self._note_said(one)
+
+            if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
+                wish = self._herald.wish(unit)
+            else:
+                wish = Wish(unit=unit, desired=desired, node=self._desk.me)
+            self._proposals.put(wish, settled, patience=Usec(one.deadline - self._desk.now))
+
+    def _note_said(self, one: Waiting) -> None:
+        """Note that the log has all of a wish; synodctl without --wait waits for no more."""
+        one.is_committed, one.is_saying = True, False
+        if isinstance(one.request, StartUnits | StopUnits) and not one.request.is_waiting:
+            self._lobby.end(one, ExitStatus.SUCCESS, "")
+
+
+class BootWishes:
+    """Units that the boot asked for before the cluster could say whether they need a wish."""
+
+    def __init__(self, desk: Desk, proposals: Proposals, left: Iterable[UnitName]) -> None:
+        """``left``: what the boot had asked of an earlier agent."""
+        self._desk = desk
+        self._proposals = proposals
+        self._units = dict.fromkeys(left)
+
+    def add(self, unit: UnitName) -> None:
+        """Note that the boot asked for a unit."""
+        self._units[unit] = None
+
+    def look(self) -> None:
+        """Say what the boot asked for, once it is known which units need a wish and which have one."""
+        for unit in list(self._units):
+            row = self._desk.row(unit)
+            if row.spec is None or not self._desk.is_settled:
+                continue
+            del self._units[unit]
+            if row.spec.is_exclusive and row.desired is None:
+                wish = Wish(unit=unit, desired=Desired.STARTED, node=self._desk.me, only_if_absent=True)
+                self._proposals.put(wish, lambda _: None, patience=AT_BOOT_USEC)

@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Restarts of this node's units, from the job's first half to the end of its second.
+
+The hold asks once, for the restart. A stop that takes the place of that job asks nobody, and the gate of the
+second half asks long after the command: neither could be told for what it is without this. Nor does
+a stop ask that takes the place of a start: the hold comes up only after its unit.
+
+A shutdown cancels the job in the same way, and the agent may hear of it later. To take that for a stop would
+keep the unit from being taken over; so PID 1 is asked first, for the drain gets its job at the same moment.
+"""
+
+from synod.base.ids import UnitName
+from synod.base.usec import NEVER, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.start_check import Judge
+from synod.engine.jobs.cancel import CallOffs
+from synod.engine.jobs.request_state import Waiting
+from synod.engine.protocol.requests import Place
+from synod.engine.units.exclusive import Keeper
+from synod.model.commands import Desired
+from synod.model.transaction import is_stopped_since
+from synod.model.unit_state import DRAIN, RESTART_JOBS, LocalUnit, hold_of
+
+
+class Restarts:
+    """The units whose restart is under way."""
+
+    def __init__(
+        self, desk: Desk, judge: Judge, keeper: Keeper, call_offs: CallOffs, proposals: Proposals
+    ) -> None:
+        self._desk = desk
+        self._judge = judge
+        self._keeper = keeper
+        self._call_offs = call_offs
+        self._proposals = proposals
+        self._begun: dict[UnitName, Usec] = {}
+        self._pulling: dict[UnitName, int] = {}
+        """Those that were typed while something that they require was down, with the last entry then."""
+        self._unjudged: dict[UnitName, None] = {}
+        """Those that this agent has found under way, before it knew the log."""
+        self._dropped: dict[UnitName, tuple[Usec, int]] = {}
+        """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
+
+        Of a start there may have been no news: it began NEVER.
+        """
+        keeper.undecided.append(self._dropped)
+
+    def look(self, unit: UnitName) -> None:
+        """Follow the job of a unit."""
+        desk, seen = self._desk, self._desk.seen(unit)
+        if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
+            self._begun[unit] = desk.now
+            if not desk.is_settled:
+                self._unjudged[unit] = None
+            elif self._judge.is_wanting(unit):
+                self._pulling[unit] = desk.state.applied
+                if self._requires_a_command(unit) and not seen.has_failed:
+                    self._judge.unprepared[unit] = None
+        elif seen.job not in RESTART_JOBS and seen.job != "start":
+            self._begun.pop(unit, None)
+            self._pulling.pop(unit, None)
+            self._unjudged.pop(unit, None)
+            self._judge.unprepared.pop(unit, None)
+        if unit in self._unjudged and desk.is_settled:
+            del self._unjudged[unit]
+            if self._requires_what_has_ended(unit):
+                self._pulling[unit] = 0  # any stop may be later than the restart
+
+    def _requires_what_has_ended(self, unit: UnitName) -> bool:
+        """Whether the log says so; a new agent may not have heard yet of providers that are up."""
+        spec = self._desk.row(unit).spec
+        rows = map(self._desk.row, spec.requires if spec is not None else ())
+        return any(row.has_ended and not row.is_done for row in rows)
+
+    def _requires_a_command(self, unit: UnitName) -> bool:
+        """Whether an exclusive unit requires something that is done: its gate would stay open."""
+        spec = self._desk.spec(unit)
+        required = spec.requires if spec is not None and spec.is_exclusive else ()
+        return any(self._desk.row(name).is_done for name in required)
+
+    def has_asked(self, one: Waiting) -> None:
+        """Note that the log has what a client had to say."""
+        if one.unit in self._judge.unprepared and isinstance(one.request, Place):
+            del self._judge.unprepared[one.unit]
+            self._desk.touch([one.unit])
+
+    def is_at_gate(self, unit: UnitName) -> bool:
+        """Whether the gate that asks now is that of a restart that has nothing to wish for.
+
+        Its unit is still to run here, and what that requires was up, or has been stopped since.
+        """
+        desk = self._desk
+        if self.pulls(unit):
+            return False
+        may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
+        return unit in self._begun and may_stay and self._proposals.wished(unit) is not Desired.STOPPED
+
+    def pulls(self, unit: UnitName) -> bool:
+        """Whether a restart has to wish for what its unit requires, and would undo no later stop."""
+        entry = self._pulling.get(unit)
+        return entry is not None and not is_stopped_since(self._desk.state.rows, unit, entry)
+
+    def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
+        """Note that a job was dropped; one that has run out of time is nobody's word."""
+        desk, begun = self._desk, self._begun.get(unit)
+        if begun is None and self._keeper.is_open(unit) and desk.seen(hold_of(unit)).is_down:
+            begun = NEVER
+        if begun is None or is_late or unit in self._dropped or desk.grant(unit) is None:
+            return
+        if not self._has_other_cause(unit, begun):
+            self._dropped[unit] = (begun, desk.row(unit).revision)
+            desk.doubt(unit)
+            desk.doubt(DRAIN)
+
+    def take_ended(self) -> dict[UnitName, int]:
+        """Return, once, the units whose start or restart somebody has ended, with their revision then."""
+        desk, ended = self._desk, dict[UnitName, int]()
+        for unit in list(self._dropped):
+            if desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN):
+                continue
+            (begun, revision), seen = self._dropped.pop(unit), desk.seen(unit)
+            desk.touch([unit])
+            is_off = _is_stopped(seen, is_restart=begun != NEVER)
+            is_word = desk.seen(DRAIN).is_up and not self._has_other_cause(unit, begun)
+            if is_off and is_word and seen.load != "masked":
+                ended[unit] = revision
+        return ended
+
+    def _has_other_cause(self, unit: UnitName, begun: Usec) -> bool:
+        return self._desk.yields(unit) or self._call_offs.has_other_cause(unit, begun)
+
+
+def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:
+    """Whether a unit whose job was cancelled goes down for that; a start may not have begun, or be over."""
+    if seen.job:
+        return seen.job == "stop"
+    has_ended = seen.is_down and (is_restart or not (seen.was_skipped or seen.has_worked))
+    return has_ended or seen.active == "deactivating"

@@ -1,0 +1,64 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The messages between agents and their bytes.
+
+Tags are the protocol: a tag is never used again, new fields go last with a default (architecture,
+decision 16).
+"""
+
+from typing import Final
+
+from synod.base.codec import Codec, MalformedError
+from synod.engine.protocol.messages import (
+    Announce,
+    Barrier,
+    BarrierDone,
+    Direct,
+    Expect,
+    FenceDone,
+    FenceOrder,
+    Hearing,
+    LeaseReply,
+    LeaseRequest,
+    Order,
+    OrderDone,
+    Ready,
+    Relay,
+)
+from synod.log.protocol.codec import MESSAGE_BYTES_MAX, TAGS
+from synod.log.protocol.messages import Message
+
+_CODEC: Final = Codec(
+    {
+        **TAGS,
+        32: Announce,
+        33: Ready,
+        34: Barrier,
+        35: BarrierDone,
+        36: Order,
+        37: OrderDone,
+        38: Relay,
+        39: LeaseRequest,
+        40: LeaseReply,
+        41: Hearing,
+        42: FenceOrder,
+        43: FenceDone,
+        44: Expect,
+    },
+    max_bytes=MESSAGE_BYTES_MAX,
+)
+
+
+_Message = Message | Direct | Relay
+
+
+def encode_message(message: _Message) -> bytes:
+    """Return the bytes of a message."""
+    return _CODEC.encode(message)
+
+
+def decode_message(data: bytes) -> _Message:
+    """Read a message from a peer; raise MalformedError for anything else."""
+    message = _CODEC.decode(data)
+    if not isinstance(message, _Message):
+        raise MalformedError(f"a {type(message).__name__} is no message")
+    return message

@@ -1,0 +1,319 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What a node tells the log about itself: that it is there, its annotations, the state of its units.
+
+The first report of every agent is its registration. Until that entry is applied the state is a replay of the
+past, and nothing is done from it.
+"""
+
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.conflicts import is_contested
+from synod.engine.units.per_node import Deeds
+from synod.model.adoption import UNHEARD
+from synod.model.commands import (
+    NodeState,
+    Observation,
+    Observe,
+    ReportDevices,
+    ReportSpecs,
+    SetNode,
+    SpecReport,
+)
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+from synod.model.spec_index import first_piece
+from synod.model.state import Change
+from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
+
+OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
+"""Observations of this long are committed together: little is decided from them."""
+FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
+"""A registration is repeated until there is a quorum."""
+
+
+class Reporter:
+    """Registration, annotations and observations of this node."""
+
+    def __init__(self, desk: Desk, proposals: Proposals, deeds: Deeds, lease: Usec) -> None:
+        self._desk = desk
+        self._proposals = proposals
+        self._deeds = deeds
+        self._lease = lease
+        self.devices: tuple[NodeName, ...] | None = None
+        """Nodes that this one could fence; None until its devices have been asked."""
+        self._is_registering = False
+        self._is_reporting = False
+        self._compared: dict[UnitName, UnitSpec] | None = None
+        """The annotations that the log was found to know: they are compared once."""
+        self._observed: dict[UnitName, str] = {}
+        self._stirred: dict[UnitName, None] = {}
+        """Those of them that may be news: a report does not look at the thousand others."""
+        self._stopped: dict[UnitName, None] = {}
+        """Instances of what runs everywhere that have had a stop job since they were up."""
+        self._observe_at: Usec | None = None
+        self._is_observing = False
+        """Whether observations are on their way: the next ones wait, or could be overtaken by them."""
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When the next observations are due."""
+        return None if self._is_observing else self._observe_at
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether this node may speak for its units: registered, and its units have been read."""
+        return self._desk.is_settled and self._desk.are_units_read
+
+    def look(self) -> None:
+        """Report what the log does not know yet."""
+        desk = self._desk
+        row = desk.state.nodes.get(desk.me)
+        if row is None or desk.is_stopping or desk.is_leaving:
+            return
+        if row.state is NodeState.FENCED and row.boot == desk.boot:
+            return  # it is to come back as a new incarnation, once nothing runs (engine.fencing.watchdog)
+        if not desk.is_registered:
+            self._register()
+        elif row.state is NodeState.LOST or row.boot != desk.boot:
+            desk.is_registered = False
+            self._register()
+        elif desk.are_units_read and desk.is_settled:
+            # With a fence device for this node its units need no fuse, and run on without a quorum. A fuse
+            # is promised only while it burns, or while nothing needs it; it is recalled at any time.
+            has_fuse = not desk.is_fenceable
+            if row.has_fuse != has_fuse and (desk.is_guarded or not has_fuse):
+                self._register(has_fuse=has_fuse)
+            self._report_specs()
+            self._report_devices()
+            for unit in desk.claims.due:
+                self.unit_seen(unit)
+            desk.claims.due.clear()
+
+    def _register(self, *, has_fuse: bool | None = None) -> None:
+        if self._is_registering:
+            return
+        self._is_registering = True
+        desk = self._desk
+        desk.is_promising = bool(has_fuse)
+
+        def settled(change: Change | None) -> None:
+            self._is_registering = desk.is_promising = False
+            if change is not None and not change.refusal:
+                desk.is_registered = True
+                desk.touch([*desk.specs, *desk.state.rows])
+                self._tell_again()
+
+        row = desk.state.nodes[desk.me]
+        command = SetNode(
+            node=desk.me,
+            state=NodeState.ONLINE,
+            boot=desk.boot,
+            has_fuse=has_fuse,
+            # What is said of a fuse holds for this agent: it may end before the word is in the log.
+            since=row.since if has_fuse is not None else None,
+            lease_usec=self._lease,
+        )
+        self._proposals.put(command, settled, patience=FOR_EVER)
+
+    def _tell_again(self) -> None:
+        """Report what ran on, or stayed down, while this node was lost: no change of state would tell."""
+        desk = self._desk
+        for unit, row in desk.state.rows.items():
+            if row.observed.get(desk.me) == UNHEARD and desk.me not in row.found:
+                self._observe(unit, self._state(unit))
+                self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
+
+    def compare_again(self) -> None:
+        """Note that the log may know other annotations of this node than before."""
+        self._compared = None
+
+    def _report_specs(self) -> None:
+        desk = self._desk
+        if self._is_reporting or self._compared is desk.specs:
+            return
+        self._compared = desk.specs
+        known = {
+            unit: row.reports[desk.me] for unit, row in desk.state.rows.items() if desk.me in row.reports
+        }
+        book = desk.state.specs
+        changed = [unit for unit, spec in desk.specs.items() if not book.is_same(known.get(unit, ""), spec)]
+        gone = [unit for unit in known if unit not in desk.specs]
+        for unit in (*changed, *(unit for unit in desk.specs if unit not in self._observed)):
+            if desk.me in desk.row(unit).observed:
+                self.unit_seen(unit)  # its news may have come while this agent knew no annotation of it
+        news = [unit for unit in sorted([*changed, *gone]) if not desk.is_in_doubt(unit)]
+        if len(news) < len(changed) + len(gone):
+            self._compared = None  # whether the rest runs is known when it was read
+        if not news:
+            return
+        self._is_reporting = True
+
+        def settled(_: Change | None) -> None:
+            self._is_reporting, self._compared = False, None
+
+        reports = tuple(
+            SpecReport(unit=unit, spec=desk.specs.get(unit), is_running=self._is_running(unit))
+            for unit in first_piece(news, desk.specs)
+        )
+        self._proposals.put(ReportSpecs(node=desk.me, reports=reports), settled)
+
+    def _is_running(self, unit: UnitName) -> bool:
+        """Whether the unit runs here, by this node's annotation or by none.
+
+        Whether a grant accounts for that is seen when the report is applied: it may be gone by then.
+        """
+        desk, adopted = self._desk, self._desk.row(unit).spec
+        was_free = adopted is not None and not adopted.is_exclusive
+        return (unit in desk.specs or was_free) and not desk.seen(unit).is_still
+
+    def _report_devices(self) -> None:
+        desk = self._desk
+        if self.devices is None or self._is_reporting or desk.state.nodes[desk.me].fences == self.devices:
+            return
+        self._is_reporting = True
+
+        def settled(_: Change | None) -> None:
+            self._is_reporting = False
+
+        self._proposals.put(ReportDevices(node=desk.me, targets=self.devices), settled)
+
+    def unit_seen(self, unit: UnitName) -> None:
+        """Take a unit's state for the next report; one that cannot be read is none."""
+        if self._desk.seen(unit).is_unclear:
+            return
+        self._note_stop(unit)
+        active = self._state(unit)
+        desk = self._desk
+        if unit in desk.specs and (unit in desk.claims.due or self._observed.get(unit) != active):
+            self._observe(unit, active)
+            is_awaited = active == "activating" and unit in desk.state.edges.before
+            is_urgent = is_contested(desk, unit) or (is_awaited and not desk.is_exclusive(unit))
+            # A stop holds the parts of what the log has seen up; the next agent could not tell of it.
+            is_word = unit in self._stopped or (active in UP_STATES and not desk.is_exclusive(unit))
+            is_urgent = is_urgent or (is_word and unit in desk.state.edges.stopped_with)
+            due = Usec(desk.now + (0 if is_urgent else OBSERVE_USEC))
+            self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
+
+    def _observe(self, unit: UnitName, active: str) -> None:
+        self._observed[unit], self._stirred[unit] = active, None
+
+    def _note_stop(self, unit: UnitName) -> None:
+        """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
+        desk, seen = self._desk, self._desk.seen(unit)
+        if unit in desk.claims.obeyed:
+            self._stopped.pop(unit, None)
+        elif seen.job == "stop" and unit in desk.specs and not (desk.is_exclusive(unit) or desk.is_stopping):
+            self._stopped[unit] = None
+        elif seen.is_up:
+            self._stopped.pop(unit, None)
+
+    def _is_stopped(self, unit: UnitName) -> bool:
+        """Of a stop that the log has asked for, it is told only that an instance is not up to stay.
+
+        What it has held for that stop may have been started since.
+        """
+        if unit in self._desk.claims.obeyed:
+            return self._observed[unit] in UP_STATES
+        return unit in self._stopped
+
+    def _state(self, unit: UnitName) -> str:
+        """Return what is told of a unit: it is not down while something is left of it.
+
+        Nor in the middle of a restart, if it has no grant that would tell that it comes again; nor while
+        its start waits and others come after it, or, if it has rivals, for nothing but its claim.
+        """
+        seen = self._desk.seen(unit)
+        if seen.sub == AUTO_RESTART:
+            return AUTO_RESTART
+        has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
+        edges, claims = self._desk.state.edges, self._desk.claims
+        is_awaited = has_run or unit in (claims.due if unit in edges.conflicts else edges.before)
+        if is_awaited and seen.is_still and seen.is_called and not self._desk.is_exclusive(unit):
+            return "activating"
+        return "deactivating" if seen.is_down and seen.is_populated else seen.active
+
+    def stays_down(self, unit: UnitName) -> None:
+        """Report what runs everywhere and will not come up here, if the log waits for word of it.
+
+        Its start was skipped, or asked for while this node had no agent: no change of state would tell.
+        """
+        desk, row = self._desk, self._desk.row(unit)
+        is_awaited = row.is_wanted and (desk.me not in row.observed or self._deeds.untold(unit) is not None)
+        if is_awaited and desk.seen(unit).is_gone and not desk.is_being_started(unit):
+            self._observe(unit, self._state(unit))
+            self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
+
+    def recheck(self, unit: UnitName) -> None:
+        """Take note of a unit that was touched; report whether a copy runs that counts as found.
+
+        That is so when nobody had heard of this node. It may not be annotated here any more, and is read
+        only since it counts.
+        """
+        desk, row = self._desk, self._desk.row(unit)
+        if unit in self._observed:
+            self._stirred[unit] = None  # the log may have forgotten what it was told
+        is_unread = unit not in desk.local or desk.may_be_starting(unit)
+        if desk.me not in row.found or not self.is_complete or is_unread:
+            return
+        is_awaited = desk.seen(unit).is_gone or row.observed.get(desk.me) == UNHEARD
+        if is_awaited and self._observe_at is None:
+            self._observe(unit, self._state(unit))
+            self._observe_at = Usec(desk.now + OBSERVE_USEC)
+
+    def _is_news(self, row: Row, active: str) -> bool:
+        """Whether the log does not know yet; that a found copy is down it may have known before."""
+        me = self._desk.me
+        is_unsure = row.unit in self._desk.claims.waived or (me in row.found and active in DOWN_STATES)
+        return row.observed.get(me) != active or is_unsure or self._deeds.untold(row.unit) is not None
+
+    def _is_early(self, unit: UnitName, active: str) -> bool:
+        """Whether others would take a unit for down whose start has not shown yet.
+
+        Rivals must not while a start may pass its gate. And the planner takes the first word of an instance
+        for the outcome of its start: what is to run beside it would go to another node.
+        """
+        desk = self._desk
+        if active not in DOWN_STATES:
+            return False
+        if is_contested(desk, unit) and (unit in desk.gates or desk.is_in_doubt(unit)):
+            return True
+        is_first = desk.me not in desk.row(unit).observed and not desk.is_exclusive(unit)
+        return is_first and desk.is_being_started(unit) and not desk.seen(unit).job
+
+    def tick(self) -> None:
+        """Commit the observations that are due."""
+        if self.deadline is None or self.deadline > self._desk.now:
+            return
+        if not self.is_complete:
+            self._observe_at = Usec(self._desk.now + OBSERVE_USEC)
+            return
+        self._observe_at = None
+        desk, untold = self._desk, self._deeds.untold
+        known = ((unit, self._observed[unit]) for unit in self._stirred if unit in desk.state.rows)
+        news = [
+            Observation(unit=unit, active=active, is_stopped=self._is_stopped(unit), deed=untold(unit))
+            for unit, active in known
+            if self._is_news(desk.state.rows[unit], active)
+        ]
+        self._stirred = {one.unit: None for one in news}
+        changed = tuple(one for one in news if not self._is_early(one.unit, one.active))
+        if len(changed) < len(news):
+            self._observe_at = Usec(desk.now + OBSERVE_USEC)
+        if changed:
+            self._is_observing = True
+            ended = (one.unit for one in changed if one.active in DOWN_STATES)
+            desk.claims.waived.update({unit: None for unit in ended if is_contested(desk, unit)})
+            report = Observe(node=desk.me, observations=changed, applied=desk.state.applied)
+            self._proposals.put(report, self._observed_settled)
+
+    def _observed_settled(self, change: Change | None) -> None:
+        """Go on with what has been seen meanwhile, or again with what did not get into the log."""
+        self._is_observing = False
+        if change is None:
+            self._observe_at = self._observe_at or Usec(self._desk.now + OBSERVE_USEC)
+        else:
+            self._desk.claims.waived.clear()

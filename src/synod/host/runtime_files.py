@@ -1,0 +1,312 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The files in /run/synod that PID 1 looks at before it starts an annotated unit.
+
+It writes, removes and lists them; when a grant may be written or must go is decided elsewhere (fuse and
+commit come first). They are regular files put in place by rename: a condition on a dangling symbolic link
+fails on systemd 252 and passes on 257. Nothing is synced to disk: /run ends with the boot, and a grant must
+not outlive it. Source: systemd.unit(5), ConditionPathExists=.
+"""
+
+import contextlib
+import os
+import stat
+from collections import deque
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from synod.base.errors import StorageError
+from synod.base.ids import Epoch, UnitName, is_unit_name
+from synod.host.paths import Paths
+from synod.model.saved_state import Memo, format_memo, parse_memo
+
+GRANT_BYTES_MAX: Final = 4096
+"""A grant is three short lines; whatever is longer was not written by us."""
+
+SAMPLE_MAX: Final = 8
+"""Files that one look compares while their folders are unchanged: it must not cost more with more units."""
+
+_SOURCE: Final = "SYNOD_SOURCE="
+_NEW: Final = ".new"
+"""Name of a file in the making: no unit name, and the agent is the only writer."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Grant:
+    """Contents of a grant file."""
+
+    unit: UnitName
+    instance: int
+    epoch: Epoch
+    incarnation: str
+    """Boot identity of the node when it was granted; a grant of another incarnation is void."""
+    source: str = ""
+    """The node on which it runs until it is up here."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Written:
+    """A file as the agent left it."""
+
+    text: str
+    mark: tuple[int, ...]
+
+
+class GateFiles:
+    """The files below one runtime directory. Methods raise StorageError when the file system refuses."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._paths = paths
+        self._known: dict[str, _Written] = {}
+        """What this agent has written, or taken over from the one before it, by path."""
+        self._folders = (paths.grants, paths.environments, paths.up, paths.stops, paths.memos)
+        self._folder_marks: deque[list[tuple[int, ...]]] = deque(maxlen=2)
+        """At the last two listings: a change right after the first may have got the same time stamp."""
+        self._unsampled: list[str] = []
+
+    def prepare(self) -> None:
+        """Make the directories, and remove what an interrupted write left."""
+        with _refused("make", self._paths.runtime):
+            for directory in self._folders:
+                directory.mkdir(mode=0o755, parents=True, exist_ok=True)
+                (directory / _NEW).unlink(missing_ok=True)
+            (self._paths.runtime / _NEW).unlink(missing_ok=True)
+
+    def write_grant(self, grant: Grant) -> None:
+        """Let the unit start here: first its environment with the fencing token, then the gate."""
+        _check_incarnation(grant.incarnation)
+        environment = f"SYNOD_EPOCH={grant.epoch}\nSYNOD_INSTANCE={grant.instance}\n"
+        if grant.source:
+            environment += f"{_SOURCE}{grant.source}\n"
+        self._write(_entry(self._paths.environments, grant.unit), environment)
+        self._write(
+            _entry(self._paths.grants, grant.unit),
+            f"epoch={grant.epoch}\ninstance={grant.instance}\nincarnation={grant.incarnation}\n",
+        )
+
+    def remove_grant(self, unit: UnitName) -> bool:
+        """Revoke every start and Restart= of the unit; return whether it was granted."""
+        was_granted = self._remove(_entry(self._paths.grants, unit))
+        self._remove(_entry(self._paths.environments, unit))
+        return was_granted
+
+    def grants(self) -> Mapping[UnitName, Grant | None]:
+        """Return all grants by name; None stands for a damaged file, or one not ours: treat it as void."""
+        return {unit: _read_grant(unit, path) for unit, path in _list(self._paths.grants).items()}
+
+    def mark_up(self, unit: UnitName) -> None:
+        """Let starts pass the await of this unit's mirrors."""
+        self._write(_entry(self._paths.up, unit), "")
+
+    def mark_down(self, unit: UnitName) -> bool:
+        """Make starts wait again; return whether it was up."""
+        return self._remove(_entry(self._paths.up, unit))
+
+    def up_units(self) -> tuple[UnitName, ...]:
+        """Return the units that are marked up, by name."""
+        return tuple(_list(self._paths.up))
+
+    def mark_stop(self, unit: UnitName) -> None:
+        """Remember, over a restart of the agent, that a unit's stop job is the cluster's own."""
+        self._write(_entry(self._paths.stops, unit), "")
+
+    def unmark_stop(self, unit: UnitName) -> None:
+        """Take the next stop job of a unit for somebody's wish again."""
+        self._remove(_entry(self._paths.stops, unit))
+
+    def stops(self) -> tuple[UnitName, ...]:
+        """Return the units whose stop jobs are the cluster's own, by name."""
+        return tuple(_list(self._paths.stops))
+
+    def write_memo(self, unit: UnitName, memo: Memo) -> None:
+        """Leave a memo for the next agent of this boot."""
+        self._write(_entry(self._paths.memos, unit), format_memo(memo))
+
+    def memos(self) -> dict[UnitName, Memo]:
+        """Return the memos by name; one that is damaged says that nothing was done."""
+        return {unit: parse_memo(_text(path) or "") for unit, path in _list(self._paths.memos).items()}
+
+    def remove_memos(self) -> None:
+        """Forget all memos: their revisions mean nothing in another cluster."""
+        for path in _list(self._paths.memos).values():
+            self._remove(path)
+
+    def write_lease(self) -> None:
+        """Let granted exclusive units start."""
+        self._write(self._paths.lease, "")
+
+    def remove_lease(self) -> bool:
+        """Revoke every start of every exclusive unit at once; return whether there was a lease."""
+        return self._remove(self._paths.lease)
+
+    def write_incarnation(self, text: str) -> None:
+        """Remember, until the next boot, that this node was fenced and has become another one."""
+        _check_incarnation(text)
+        _replace(self._paths.incarnation, f"{text}\n")
+
+    def incarnation(self, boot: str) -> str:
+        """Return which incarnation of a boot this node is."""
+        try:
+            text = self._paths.incarnation.read_text(encoding="ascii").strip()
+        except (OSError, UnicodeDecodeError):
+            return boot
+        return text if text.partition("+")[0] == boot else boot
+
+    @property
+    def has_lease(self) -> bool:
+        """Whether the lease file exists."""
+        return self._paths.lease.exists()
+
+    # Files that somebody else writes
+
+    def take_over(self) -> None:
+        """Take what is there for the work of the agent before this one.
+
+        Whether a unit is still on its way from another node is for the log to say again.
+        """
+        for path in _list(self._paths.environments).values():
+            lines = (_text(path) or "").splitlines(keepends=True)
+            left = [line for line in lines if not line.startswith(_SOURCE)]
+            if left != lines:
+                _replace(path, "".join(left))
+        self._known = {path: _Written(_text(Path(path)) or "", mark) for path, mark in self._present()}
+
+    def mend(self) -> tuple[str, ...]:
+        """Remove what this agent did not write, and write again what was changed; return what that was.
+
+        A file that somebody put there is no grant: only the log gives one. It changes its folder, and is
+        found at once; one that was overwritten in place opens no gate, and is found in its turn.
+        """
+        with _refused("list", self._paths.runtime):
+            marks = [_mark(folder.stat()) for folder in self._folders]
+            is_quiet = list(self._folder_marks) == [marks, marks]
+            found = sorted(self._sample() if is_quiet else self._present())
+        told = []
+        for path, mark in found:
+            known = self._known.get(path)
+            if known is None:
+                _unlink(Path(path))
+                told.append(f"'{path}' was not written by the agent; removed")
+            elif mark != known.mark and _text(Path(path)) != known.text:
+                self._write(Path(path), known.text)
+                told.append(f"'{path}' was changed by somebody; written again")
+        self._folder_marks.append(marks)
+        return tuple(told)
+
+    def _sample(self) -> Iterator[tuple[str, tuple[int, ...]]]:
+        """Yield the lease and the next few files, as _present() does."""
+        self._unsampled = self._unsampled or list(self._known)
+        some = self._unsampled[-SAMPLE_MAX:]
+        del self._unsampled[-SAMPLE_MAX:]
+        for path in dict.fromkeys([*some, str(self._paths.lease)]):
+            with contextlib.suppress(FileNotFoundError):
+                yield path, _mark(os.lstat(path))
+
+    def _present(self) -> Iterator[tuple[str, tuple[int, ...]]]:
+        """Yield what is there, with what tells one file from another without opening it."""
+        paths = self._paths
+        for folder in self._folders:
+            with _refused("list", folder), os.scandir(folder) as entries:
+                for entry in entries:
+                    if entry.path in self._known or is_unit_name(entry.name):
+                        with contextlib.suppress(FileNotFoundError):
+                            yield entry.path, _mark(entry.stat(follow_symlinks=False))
+        with contextlib.suppress(FileNotFoundError):
+            yield str(paths.lease), _mark(paths.lease.lstat())
+
+    def _write(self, path: Path, text: str) -> None:
+        _replace(path, text)
+        with _refused("read", path):
+            self._known[str(path)] = _Written(text, _mark(path.lstat()))
+
+    def _remove(self, path: Path) -> bool:
+        self._known.pop(str(path), None)
+        return _unlink(path)
+
+    def mark_booted(self) -> None:
+        """Remember over a restart of the agent that the boot transaction is over."""
+        _replace(self._paths.booted, "")
+
+    @property
+    def is_booted(self) -> bool:
+        """Whether mark_booted() was called in this boot."""
+        return self._paths.booted.exists()
+
+
+def _entry(directory: Path, unit: UnitName) -> Path:
+    """Return the file of a unit; a unit name holds no slash, so that the file stays in the directory."""
+    if not is_unit_name(unit):
+        raise ValueError(f"'{unit}' is not a unit name")
+    return directory / unit
+
+
+def _check_incarnation(text: str) -> None:
+    if not text or not text.isprintable():
+        raise ValueError(f"{text!r} is not an incarnation")
+
+
+def _replace(path: Path, text: str) -> None:
+    """Write by rename: readers see old contents or new, and a symbolic link in the way is replaced."""
+    new = f"{path.parent}/{_NEW}"
+    with _refused("write", path):
+        descriptor = os.open(
+            new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o644
+        )
+        try:
+            data = text.encode()
+            while data:
+                data = data[os.write(descriptor, data) :]
+        finally:
+            os.close(descriptor)
+        os.replace(new, path)  # noqa: PTH105 (Path and a file object cost more than the four system calls)
+
+
+def _unlink(path: Path) -> bool:
+    with _refused("remove", path):
+        try:
+            path.unlink()
+        except FileNotFoundError:
+            return False
+    return True
+
+
+def _list(directory: Path) -> dict[UnitName, Path]:
+    with _refused("list", directory):
+        names = sorted(path.name for path in directory.iterdir()) if directory.is_dir() else []
+    return {UnitName(name): directory / name for name in names if is_unit_name(name)}
+
+
+def _mark(found: os.stat_result) -> tuple[int, ...]:
+    return found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size, found.st_mode
+
+
+def _text(path: Path) -> str | None:
+    """Return what a regular file holds; None for anything else."""
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        with os.fdopen(descriptor, "rb") as file:
+            is_regular = stat.S_ISREG(os.fstat(descriptor).st_mode)
+            return file.read(GRANT_BYTES_MAX).decode("utf-8") if is_regular else None
+    except (OSError, UnicodeDecodeError):
+        return None
+
+
+def _fields(path: Path) -> dict[str, str]:
+    return dict(line.split("=", 1) for line in (_text(path) or "").splitlines() if "=" in line)
+
+
+def _read_grant(unit: UnitName, path: Path) -> Grant | None:
+    fields = _fields(path)
+    epoch, instance, incarnation = (fields.get(key, "") for key in ("epoch", "instance", "incarnation"))
+    if not (epoch.isdecimal() and instance.isdecimal() and incarnation):
+        return None
+    return Grant(unit=unit, instance=int(instance), epoch=Epoch(int(epoch)), incarnation=incarnation)
+
+
+@contextlib.contextmanager
+def _refused(verb: str, path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise StorageError(f"cannot {verb} '{path}': {error.strerror}") from error

@@ -1,0 +1,416 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Client of this host's service manager: jobs, unit states, and what happens to it.
+
+It translates; it decides nothing about units. A call's D-Bus errors are raised, a job's bad end is a
+JobResult. After a lost connection, or when PID 1 re-executed itself, everything that is watched is read
+anew and only then on_connected() is called. Source: org.freedesktop.systemd1(5).
+
+Signals count only when they come from the owner of the name: any local user can send ours a forged one.
+"""
+
+import asyncio
+import logging
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from synod.base.errors import SynodError
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES, Bus, CallError, NoSuchUnitError, Reply, Signal
+from synod.host.systemd.cgroup import GROUPED
+from synod.host.systemd.jobs import JobResult, Jobs
+from synod.host.systemd.list_units import Rows
+from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, UNIT
+from synod.host.systemd.observer import Observer
+from synod.host.systemd.rate_limit import Pace
+from synod.host.systemd.shim import plain
+from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
+from synod.host.systemd.unitstate import unit_path as path_of
+from synod.host.systemd.watches import Watches
+
+RELOAD_TIMEOUT_USEC: Final = Usec(90 * USEC_PER_SEC)
+"""daemon-reload blocks PID 1 for about 0.5 ms for each loaded unit, and generators may take their 90 s."""
+
+JOB_READS_MAX: Final = 3
+"""Reads of a unit whose job ends in between, before the last one is believed without its type."""
+
+SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
+DEFAULT_TARGET: Final = UnitName("default.target")
+
+_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-due@")
+"""Our own, which are always there and go by no other name."""
+
+_logger = logging.getLogger(__name__)
+
+
+class Manager:
+    """The client. run() must be running for anything else to work."""
+
+    def __init__(self, bus: Bus, observer: Observer) -> None:
+        self._bus = bus
+        self._observer = observer
+        self._jobs = Jobs()
+        self._pace = Pace(self.ping)
+        self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
+        self._watches = Watches(self._watched_state, observer.on_unit_changed)
+        self._proper: set[UnitName] = set()
+        """Units that were seen to load from a file of their own name: they need not be loaded for that."""
+        self._owner = ""
+        self._recheck = asyncio.Event()
+        self._needs_resync = False
+        self._is_boot_over = False
+        self._is_stopping = False
+        bus.add_listener(self, MATCHES)
+
+    async def run(self) -> None:
+        """Serve until cancelled. The bus is run by its owner."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._watches.run(), name="unit-watches")
+            tasks.create_task(self._keep_checked(), name="manager-checks")
+
+    # Calls
+
+    async def start_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> JobResult:
+        """Start a unit and wait for the job.
+
+        Beyond 200 jobs at a time they are enqueued one by one; an ``urgent`` one, which others wait for (a
+        mirror, a stop), passes the rest. Raises as Bus.call() does, NoSuchUnitError included;
+        IndefiniteError when the job's end was missed. A job has no time limit but the unit's own.
+        """
+        return await self._run_job("StartUnit", unit, mode, urgent=urgent)
+
+    async def stop_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> JobResult:
+        """Stop a unit and wait for the job; see start_unit()."""
+        return await self._run_job("StopUnit", unit, mode, urgent=urgent)
+
+    async def restart_unit(
+        self, unit: UnitName, mode: str = "replace", *, urgent: bool = False
+    ) -> JobResult:
+        """Restart a unit, or start it, and wait for the job; see start_unit()."""
+        return await self._run_job("RestartUnit", unit, mode, urgent=urgent)
+
+    async def reload_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> JobResult:
+        """Reload a unit and wait for the job; CallError JobTypeNotApplicable when it cannot be reloaded."""
+        return await self._run_job("ReloadUnit", unit, mode, urgent=urgent)
+
+    async def _run_job(self, member: str, unit: UnitName, mode: str, *, urgent: bool) -> JobResult:
+        async def enqueue() -> str:
+            await self._pace.admit()
+            return str((await self._call(member, "ss", unit, mode)).body[0])
+
+        async def aside() -> str:
+            await self.ping()  # what was asked for before has arrived
+            async with self._bus.passing() as bus:  # PID 1 drops its match rule when the caller is gone
+                return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
+
+        return await self._jobs.run(enqueue, aside, is_urgent=urgent)
+
+    async def ref_unit(self, unit: UnitName) -> None:
+        """Load a unit, and keep it loaded until unref_unit() or the end of this connection."""
+        await self._call("RefUnit", "s", unit)
+
+    async def unref_unit(self, unit: UnitName) -> None:
+        """Let PID 1 forget a unit again when it does nothing."""
+        await self._call("UnrefUnit", "s", unit)
+
+    async def properties(self, unit: UnitName) -> Mapping[str, Any]:
+        """Return all properties of a unit in one snapshot (0.5 ms), Variants stripped."""
+        stripped: Mapping[str, Any] = plain(await self._properties(path_of(unit)))
+        return stripped
+
+    async def main_pid(self, service: UnitName) -> int:
+        """Return the main process of a service; 0 when there is none."""
+        return int(await self._property(path_of(service), f"{NAME}.Service", "MainPID"))
+
+    async def active_exit(self, unit: UnitName) -> int:
+        """Return when a unit last ceased to be active, in microseconds of CLOCK_MONOTONIC; 0 for never."""
+        return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))
+
+    async def unit_state(self, unit: UnitName) -> UnitState:
+        """Return the state of a unit, loading it when needed; ``load_state`` tells whether it exists."""
+        path = path_of(unit)
+        for _ in range(JOB_READS_MAX):
+            properties = await self._properties(path)
+            job_id, job_path = job_of(properties)
+            if job_id == 0:
+                return unit_state(properties)
+            try:
+                return unit_state(properties, job_type=await self._job_type(job_path))
+            except NoSuchUnitError:
+                continue  # the job ended in between: the snapshot is old
+        return unit_state(properties)
+
+    async def unit_files(self, unit: UnitName) -> tuple[str, ...]:
+        """Return the files that a unit is made of, its drop-ins last; nothing when it cannot be loaded.
+
+        For other properties PID 1 searches all unit directories: 8 ms for each of 1,000 units. Nor is it to
+        load the unit for each of these anew, with all that it names.
+        """
+        path = path_of(unit)
+        try:
+            await self.ref_unit(unit)
+        except CallError:
+            if await self._property(path, UNIT, "LoadState") != "loaded":
+                return ()  # there is none, it is masked, or has a bad setting
+            raise
+        try:
+            return await self.loaded_files(unit)
+        finally:
+            await self.unref_unit(unit)
+
+    async def loaded_files(self, unit: UnitName) -> tuple[str, ...]:
+        """Return the same of a unit that is loaded; after a reference PID 1 would look for garbage."""
+        fragment = await self._property(path_of(unit), UNIT, "FragmentPath")
+        if fragment.endswith(f"/{unit}"):
+            self._proper.add(unit)
+        return (fragment, *await self._property(path_of(unit), UNIT, "DropInPaths")) if fragment else ()
+
+    async def fresh_state(self, unit: UnitName) -> UnitState:
+        """Return the state of a unit, as unit_state() does; of a watched one in order with its reports."""
+        watched = await self._watches.fresh(unit)
+        return watched if watched is not None else await self.unit_state(unit)
+
+    async def list_units(self, patterns: Sequence[str]) -> tuple[ListedUnit, ...]:
+        """Return the loaded units whose names match one of the globs."""
+        reply = await self._call("ListUnitsByPatterns", "asas", [], list(patterns))
+        return tuple(listed_unit(row) for row in reply.body[0])
+
+    async def ping(self, timeout_usec: Usec | None = None) -> None:
+        """Return when PID 1 itself answered."""
+        await self._bus.call(
+            destination=NAME,
+            path=PATH,
+            interface="org.freedesktop.DBus.Peer",
+            member="Ping",
+            timeout_usec=timeout_usec,
+        )
+
+    async def daemon_reload(self) -> None:
+        """Reload all unit files and run the generators; blocks PID 1 meanwhile."""
+        await self._call("Reload", "", timeout_usec=RELOAD_TIMEOUT_USEC)
+
+    async def soft_reboots(self) -> int:
+        """Return how often user space was restarted since the kernel booted; 0 before systemd 254."""
+        try:
+            return int(await self._property(PATH, MANAGER, "SoftRebootsCount"))
+        except CallError:
+            return 0
+
+    async def is_stopping(self) -> bool:
+        """Whether a shutdown, of any kind, was requested or is under way."""
+        state = await self.unit_state(SHUTDOWN_TARGET)
+        return state.active_state in ("active", "activating") or state.job_type == "start"
+
+    async def boot_is_over(self) -> bool:
+        """Whether the boot transaction is done: once over, it stays over.
+
+        It is when default.target has no job any more (our own jobs may keep SystemState at ``starting``),
+        or when startup once finished, because then its job belongs to a later ``isolate``.
+        """
+        if not self._is_boot_over:
+            finished = await self._property(PATH, MANAGER, "FinishTimestampMonotonic")
+            is_over = finished or (await self.unit_state(DEFAULT_TARGET)).job_id == 0
+            if is_over and not self._is_boot_over:
+                self._is_boot_over = True
+                self._observer.on_boot_over()
+        return self._is_boot_over
+
+    def watch(self, unit: UnitName) -> None:
+        """Report this unit's state now and whenever it changes; an alias is followed.
+
+        What is reported of an inactive unit without a job is its name, the three states and its last
+        cgroup, where processes may be left.
+        """
+        self._watches.add(unit)
+
+    def unwatch(self, unit: UnitName) -> None:
+        """Undo watch()."""
+        self._watches.remove(unit)
+        self._proper.discard(unit)
+
+    def last_state(self, unit: UnitName) -> UnitState | None:
+        """Return what was reported last of a watched unit, or None."""
+        return self._watches.last(unit)
+
+    async def _watched_state(self, unit: UnitName) -> UnitState:
+        """Read the state of a watched unit by the smallest questions that answer it, and load nothing.
+
+        PID 1 forgets a unit that does nothing. To load it anew is to load all that it names, and what that
+        names: 10 to 100 ms in a chain of 20, during which nothing is started.
+        """
+        last = self._watches.last(unit)
+        group = last.control_group if last is not None else ""
+        # Else the first read follows an alias; and what was masked may not be any more.
+        is_proper = unit.startswith(_TEMPLATES) or unit in self._proper
+        is_known = is_proper if last is None else last.load_state == "loaded"
+        if is_known and not self._watches.is_loaded(unit) and not await self._is_loaded(unit):
+            return brief_state(last.unit if last is not None else unit, control_group=group)
+        row = await self._rows.read(unit)
+        if row.active_state == "inactive" and (last is not None or row.job_id == 0):
+            if last is None and unit in self._proper and await self._was_skipped(unit):
+                self._watches.was_skipped(unit)
+            return row.state(group)
+        if row.is_running or row.active_state == "deactivating":
+            group = await self._control_group(row.unit)
+            # One that has ended meanwhile may have left processes in a group that is not known yet.
+            if group or row.is_without_processes or unit.startswith(_TEMPLATES):
+                return row.state(group)
+        state = await self.unit_state(unit)
+        if state.active_state == "inactive" and state.job_id == 0:
+            return brief_state(
+                state.unit,
+                load_state=state.load_state,
+                sub_state=state.sub_state,
+                control_group=state.control_group or group,
+            )
+        return state
+
+    async def _control_group(self, unit: UnitName) -> str:
+        kind = unit.rpartition(".")[2]
+        if kind not in GROUPED or unit.startswith(_TEMPLATES):
+            return ""
+        return str(await self._property(path_of(unit), f"{NAME}.{kind.capitalize()}", "ControlGroup"))
+
+    async def _was_skipped(self, unit: UnitName) -> bool:
+        was_checked = await self._property(path_of(unit), UNIT, "ConditionTimestampMonotonic")
+        return bool(was_checked) and not await self._property(path_of(unit), UNIT, "ConditionResult")
+
+    async def _is_loaded(self, unit: UnitName) -> bool:
+        try:
+            await self._call("GetUnit", "s", unit)
+        except NoSuchUnitError:
+            return False
+        return True
+
+    async def _call(
+        self, member: str, signature: str, *body: Any, timeout_usec: Usec | None = None,
+        bus: Bus | None = None,
+    ) -> Reply:  # fmt: skip
+        return await (bus or self._bus).call(
+            destination=NAME,
+            path=PATH,
+            interface=MANAGER,
+            member=member,
+            signature=signature,
+            body=body,
+            timeout_usec=timeout_usec,
+        )
+
+    async def _properties(self, path: str) -> Mapping[str, Any]:
+        # The empty interface stands for all: one snapshot of Unit and of the type's own properties.
+        reply = await self._bus.call(
+            destination=NAME, path=path, interface=PROPERTIES, member="GetAll", signature="s", body=("",)
+        )
+        properties: Mapping[str, Any] = reply.body[0]
+        return properties
+
+    async def _property(self, path: str, interface: str, name: str) -> Any:
+        reply = await self._bus.call(
+            destination=NAME,
+            path=path,
+            interface=PROPERTIES,
+            member="Get",
+            signature="ss",
+            body=(interface, name),
+        )
+        return plain(reply.body[0])
+
+    async def _job_type(self, path: str) -> str:
+        return str(await self._property(path, JOB, "JobType"))
+
+    async def _job_paths(self) -> frozenset[str]:
+        return frozenset(row[4] for row in (await self._call("ListJobs", "")).body[0])
+
+    # Listener
+
+    async def resync(self) -> None:
+        """Subscribe, and look at everything again."""
+        self._owner = await self._bus.name_owner(NAME) or ""
+        if not self._owner:
+            return  # NameOwnerChanged will tell
+        try:
+            await self._call("Subscribe", "")
+        except CallError as error:
+            if error.name != NAME + ".AlreadySubscribed":
+                raise
+        if self._jobs.waiting:
+            self._jobs.keep_only(
+                await self._job_paths(), "the service manager restarted and the end of the job was missed"
+            )
+        await self._check()
+        self._watches.resync()
+        self._observer.on_connected()
+
+    def lost(self) -> None:
+        """Give up all jobs."""
+        was_known, self._owner = bool(self._owner), ""
+        self._jobs.keep_only((), "the connection to the service manager was lost before the job ended")
+        if was_known:
+            self._observer.on_disconnected()
+
+    def received(self, signal: Signal) -> None:
+        """Handle one signal."""
+        if signal.sender == DAEMON_NAME and signal.member == "NameOwnerChanged" and signal.body[0] == NAME:
+            self._owner_changed(str(signal.body[2]))
+        elif signal.sender != self._owner:
+            return
+        elif signal.interface == PROPERTIES:
+            state, sub = (plain(signal.body[1].get(key, "")) for key in ("ActiveState", "SubState"))
+            # It is "activating" then, and nothing runs: the second one may be about to skip it.
+            is_restarting = sub.startswith("auto-restart") or sub == "condition"
+            has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
+            self._watches.changed(signal.path, state, is_restarting=is_restarting, has_job=has_job)
+        elif signal.interface == MANAGER:
+            self._manager_signal(signal.member, signal.body)
+
+    def _owner_changed(self, owner: str) -> None:
+        if owner == self._owner:
+            return
+        if self._owner:
+            self._observer.on_disconnected()
+        self._owner = owner
+        if owner:
+            self._needs_resync = True
+            self._recheck.set()
+
+    def _manager_signal(self, member: str, body: Sequence[Any]) -> None:
+        if member == "JobRemoved":
+            job = JobResult(job_id=body[0], unit=UnitName(body[2]), result=body[3])
+            self._jobs.removed(body[1], job)
+            self._watches.job_removed(job.unit, job.result)
+            self._observer.on_job_removed(job)
+            is_called_off = self._is_stopping and job.unit == SHUTDOWN_TARGET
+            if is_called_off or (not self._is_boot_over and job.unit.endswith(".target")):
+                self._recheck.set()  # the default target goes by any name, and few targets end before it
+        elif member == "Reloading":
+            self._observer.on_reloading(bool(body[0]))
+        elif member == "StartupFinished" or (member == "JobNew" and body[2] == SHUTDOWN_TARGET):
+            self._recheck.set()
+        elif member == "JobNew":
+            self._watches.job_new(UnitName(body[2]))
+            self._observer.on_job_new(UnitName(body[2]))
+
+    async def _keep_checked(self) -> None:
+        while True:
+            await self._recheck.wait()
+            self._recheck.clear()
+            try:
+                if self._needs_resync:
+                    self._needs_resync = False
+                    await self.resync()
+                else:
+                    await self._check()
+            except SynodError as error:
+                _logger.warning("Cannot ask the service manager, retrying: %s", error)
+                await asyncio.sleep(1)
+                if self._bus.is_connected:
+                    self._needs_resync = True
+                    self._recheck.set()
+
+    async def _check(self) -> None:
+        await self.boot_is_over()
+        was_stopping, self._is_stopping = self._is_stopping, await self.is_stopping()
+        if self._is_stopping and not was_stopping:
+            self._observer.on_stopping()
+        elif was_stopping and not self._is_stopping:
+            self._observer.on_staying()

@@ -1,0 +1,23 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What the service manager is called on the bus, and the signals of it that are listened to.
+
+Source: org.freedesktop.systemd1(5); the D-Bus specification, "Match Rules".
+"""
+
+from typing import Final
+
+from synod.host.systemd.bus import DAEMON_NAME, PROPERTIES
+
+NAME: Final = "org.freedesktop.systemd1"
+PATH: Final = "/org/freedesktop/systemd1"
+MANAGER: Final = NAME + ".Manager"
+UNIT: Final = NAME + ".Unit"
+JOB: Final = NAME + ".Job"
+
+MATCHES: Final = (
+    f"type='signal',sender='{DAEMON_NAME}',interface='{DAEMON_NAME}',member='NameOwnerChanged',arg0='{NAME}'",
+    # One rule instead of one per unit: dbus-daemon allows 512. This interface is two thirds of the signals.
+    f"type='signal',sender='{NAME}',interface='{PROPERTIES}',member='PropertiesChanged',arg0='{UNIT}'",
+    *(f"type='signal',sender='{NAME}',interface='{MANAGER}',member='{member}'"
+      for member in ("JobNew", "JobRemoved", "Reloading", "StartupFinished")),
+)  # fmt: skip

@@ -1,0 +1,70 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A CIB -> the facts that the general planner needs."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from synod.base.errors import ConfigError
+from synod.importers.cib.parse.bundles import unfold
+from synod.importers.cib.parse.constraints import Constraints
+from synod.importers.cib.parse.document import Element, ExcessError, read
+from synod.importers.cib.parse.names import Names
+from synod.importers.cib.parse.options import Options, read_options
+from synod.importers.cib.parse.references import resolve
+from synod.importers.cib.parse.resources import Inventory
+from synod.importers.cib.status.changes import find_changes
+from synod.importers.cib.status.members import Members
+from synod.importers.cib.status.replay import Replay
+from synod.planner.core.facts import Cluster
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loaded:
+    """The facts, and what they were made from."""
+
+    cluster: Cluster
+    configuration: Element
+    options: Options
+    inventory: Inventory
+    names: Names
+    constraints: Constraints
+
+
+def load_file(path: Path, now: str = "") -> Loaded:
+    """Read a file; raise ConfigError, which begins with file and line, or OSError."""
+    cib = read(path)
+    try:
+        return load(cib, now)
+    except ExcessError as error:
+        raise ConfigError(f"{path}:{error}") from None
+
+
+def load(cib: Element, now: str = "") -> Loaded:
+    """Read a CIB as of a moment: the one given, else that of the CIB, else now."""
+    configuration = cib.first("configuration") or Element("configuration", {})
+    resolve(configuration)
+    options = read_options(cib, configuration, now)
+    members = Members(cib, configuration, options)
+    inventory = Inventory(configuration, options, members)
+    inventory.read(unfold)
+    Replay(cib, inventory).run()
+    find_changes(cib, inventory)
+    names = Names(configuration, inventory)
+    constraints = Constraints(cib, configuration, names)
+    cluster = Cluster(
+        nodes=members.sorted(),
+        resources=[one.facts for one in inventory.tops],
+        locations=constraints.locations,
+        pairs=constraints.pairs,
+        orders=constraints.orders,
+        tickets=constraints.tickets,
+        tunables=options.tunables,
+    )
+    return Loaded(
+        cluster=cluster,
+        configuration=configuration,
+        options=options,
+        inventory=inventory,
+        names=names,
+        constraints=constraints,
+    )

@@ -1,0 +1,140 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The options of a cluster, under old and new names -> the planner's tunables, and what the replay needs."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Final
+
+from synod.base.errors import UsageError
+from synod.importers.cib.parse.dates import read_moment, read_msec
+from synod.importers.cib.parse.document import Element
+from synod.importers.cib.parse.rules import Scope, epoch, is_true, read_block
+from synod.model.attributes import INFINITY
+from synod.planner.core.facts import NoQuorum, Strategy, Tunables
+from synod.planner.core.scores import add, read_score
+
+OLD_NAMES: Final = {
+    "stonith-enabled": "fencing-enabled", "stonith-action": "fencing-action",
+    "stonith-timeout": "fencing-timeout", "stop-orphan-resources": "stop-removed-resources",
+    "stop-orphan-actions": "cancel-removed-actions",
+}  # fmt: skip
+
+_NO_QUORUM: Final = {
+    "ignore": NoQuorum.IGNORE, "freeze": NoQuorum.FREEZE, "demote": NoQuorum.DEMOTE,
+    "fence": NoQuorum.FENCE, "suicide": NoQuorum.FENCE,
+}  # fmt: skip
+
+_STRATEGIES: Final = {
+    "utilization": Strategy.UTILIZATION, "minimal": Strategy.MINIMAL, "balanced": Strategy.BALANCED,
+}  # fmt: skip
+
+
+@dataclass(slots=True, kw_only=True)
+class Options:
+    """What a CIB says of the cluster as a whole."""
+
+    now: datetime
+    values: Mapping[str, str]
+    tunables: Tunables
+    resource_defaults: Element
+    operation_defaults: Element
+    health: Mapping[str, int] = field(default_factory=dict)
+    """What the words red, yellow and green are worth; empty when health does not count."""
+
+    @property
+    def seconds(self) -> int:
+        """The time of the plan, in seconds since 1970."""
+        return epoch(self.now)
+
+    def is_on(self, name: str, *, default: bool = False) -> bool:
+        """Return whether an option is set, as a boolean."""
+        value = self.values.get(name)
+        return default if value is None else is_true(value, default=default)
+
+    def msec(self, name: str) -> int:
+        """Return an option that is a time span."""
+        return read_msec(self.values.get(name))
+
+    def score_of(self, text: str) -> int:
+        """Read a score in which health may be written as a colour."""
+        return self.health.get(text.casefold(), read_score(text))
+
+
+def read_options(cib: Element, configuration: Element, now: str) -> Options:
+    """Read what concerns the whole cluster; ``now`` overrides the time that the CIB was taken at."""
+    moment = _now(cib, now)
+    values: dict[str, str] = {}
+    section = configuration.first("crm_config")
+    if section is not None:
+        read_block(
+            section, "cluster_property_set", Scope(now=moment), values, leading="cib-bootstrap-options"
+        )
+    values = {OLD_NAMES.get(name, name): value for name, value in values.items()}
+    nothing = Element("", {})
+    options = Options(
+        now=moment,
+        values=values,
+        tunables=Tunables(),
+        resource_defaults=configuration.first("rsc_defaults") or nothing,
+        operation_defaults=configuration.first("op_defaults") or nothing,
+    )
+    options.health = _health(options)
+    _tune(cib, options)
+    return options
+
+
+def _now(cib: Element, text: str) -> datetime:
+    if text:
+        moment = read_moment(text)
+        if moment is None:
+            raise UsageError(f"'{text}' is no date; write for example 2026-12-17T20:00:00Z")
+        return moment
+    return read_moment(cib.get("execution-date") or "") or datetime.now(UTC)
+
+
+def _tune(cib: Element, options: Options) -> None:
+    tunables, is_on, values = options.tunables, options.is_on, options.values
+    tunables.has_quorum = is_true(cib.get("have-quorum"))
+    tunables.fences = is_on("fencing-enabled", default=True)
+    tunables.has_device = is_on("have-watchdog")
+    tunables.no_quorum = _NO_QUORUM.get(values.get("no-quorum-policy", "").casefold(), NoQuorum.STOP)
+    may_panic = tunables.has_quorum or is_true(cib.get("no-quorum-panic"))
+    if tunables.no_quorum is NoQuorum.FENCE and not (tunables.fences and may_panic):
+        tunables.no_quorum = NoQuorum.STOP
+    tunables.fence_action = "off" if values.get("fencing-action") in ("off", "poweroff") else "reboot"
+    tunables.fences_at_once = is_on("concurrent-fencing", default=True)
+    tunables.fences_remote_without_quorum = is_on("fence-remote-without-quorum")
+    tunables.is_symmetric = is_on("symmetric-cluster", default=True)
+    tunables.stops_all = is_on("stop-all-resources")
+    tunables.probes = is_on("enable-startup-probes", default=True)
+    tunables.locks = is_on("shutdown-lock")
+    tunables.strategy = _STRATEGIES.get(values.get("placement-strategy", "").casefold(), Strategy.DEFAULT)
+
+
+def _health(options: Options) -> dict[str, int]:
+    """Return what colours are worth under the strategy for health."""
+    values = options.values
+    match values.get("node-health-strategy", "none").casefold():
+        case "migrate-on-red":
+            return {"red": -INFINITY, "yellow": 0, "green": 0}
+        case "only-green":
+            return {"red": -INFINITY, "yellow": -INFINITY, "green": 0}
+        case "progressive" | "custom":
+            defaults = {"red": "-INFINITY", "yellow": "0", "green": "0"}
+            return {
+                name: read_score(values.get(f"node-health-{name}", text)) for name, text in defaults.items()
+            }
+    return {}
+
+
+def sum_health(options: Options, attributes: Mapping[str, str]) -> int:
+    """Add up what a node's attributes say of its health."""
+    if not options.health:
+        return 0
+    is_progressive = options.values.get("node-health-strategy", "").casefold() == "progressive"
+    total = read_score(options.values.get("node-health-base")) if is_progressive else 0
+    for name, value in attributes.items():
+        if name.startswith("#health"):
+            total = add(total, options.score_of(value))
+    return total

@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What a CIB becomes: units with their keys, commands, what is lost, and which elements were used."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from synod.importers.cib.parse.document import Element
+from synod.importers.cib.translate.unsupported import Dropped
+from synod.planner.core.facts import Role
+
+
+@dataclass(slots=True, kw_only=True)
+class Translation:
+    """The result, and how resources and elements went into it."""
+
+    units: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    """Unit -> key of [X-Synod] -> values."""
+    commands: list[str] = field(default_factory=list)
+    dropped: list[Dropped] = field(default_factory=list)
+    names: dict[str, list[str]] = field(default_factory=dict)
+    """Resource -> its units; of groups and clones, those of their members."""
+    primaries: dict[str, str] = field(default_factory=dict)
+    """Resource that can be promoted -> the unit that stands for its promoted role."""
+    used: set[int] = field(default_factory=set)
+    """Elements that were translated, by identity."""
+    influence: dict[str, dict[bool, Element]] = field(default_factory=dict)
+    """Unit -> whether it has a say in where those are that it goes with, and what says so."""
+
+    def say(self, unit: str, key: str, value: str) -> None:
+        """Add a value to a key, once."""
+        values = self.units.setdefault(unit, {}).setdefault(key, [])
+        if value not in values:
+            values.append(value)
+
+    def of(self, resource: str, role: Role = Role.UNKNOWN) -> list[str]:
+        """Return the units of a resource, or the one that stands for its promoted role."""
+        if role is Role.PROMOTED:
+            return [self.primaries[resource]] if resource in self.primaries else []
+        return self.names.get(resource, [])
+
+    def tick(self, *elements: Element) -> None:
+        """Tick off what was translated."""
+        self.used.update(map(id, elements))
+
+    def drop(self, element: Element, what: str, hint: str = "") -> None:
+        """Report a feature without a counterpart."""
+        self.tick(element)
+        self.dropped.append(Dropped(line=element.line, what=what, hint=hint))
+
+    def drop_all(self, element: Element, what: str, hint: str) -> None:
+        """Report an element with all that is in it as one loss."""
+        self.tick(*element.walk())
+        self.dropped.append(Dropped(line=element.line, what=what, hint=hint))
+
+    def files(self) -> dict[str, str]:
+        """Return the drop-ins: path -> text."""
+        return {
+            f"etc/systemd/system/{unit}.d/50-cib.conf": "".join(_lines(keys.items()))
+            for unit, keys in sorted(self.units.items())
+        }
+
+
+def _lines(keys: Iterable[tuple[str, list[str]]]) -> Iterable[str]:
+    yield "# Made by synodctl import cib.\n[X-Synod]\n"
+    yield from (f"{key}={' '.join(values)}\n" for key, values in sorted(keys))

@@ -1,0 +1,306 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Units with [X-Fleet] sections -> the same units with [X-Synod], and a list of all that is not the same.
+
+Decides which key stands for an option. Machines are known by attributes of nodes, since the files say
+nothing of host names. Source: fleet's documentation of unit files and scheduling; its scheduler where that
+is silent.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import Final
+
+from synod.base.ids import UnitName, is_unit_name
+from synod.config.annotation import UNSTARTABLE
+from synod.config.ini import COMMENTS, Assignment
+from synod.config.specifiers import Host, expand, split_name
+from synod.config.values import words
+from synod.importers.fleet.directory import UnitFile, template_of
+from synod.model.attributes import BUILT_IN, is_attribute_name, is_attribute_value
+
+SECTION: Final = "X-Fleet"
+OLD_NAMES: Final = {
+    "X-ConditionMachineID": "MachineID", "X-ConditionMachineOf": "MachineOf",
+    "X-ConditionMachineMetadata": "MachineMetadata", "X-Conflicts": "Conflicts",
+}  # fmt: skip
+"""Those of releases before 0.8."""
+_MOVED: Final = ("After", "Before", "Requires", "Requisite", "BindsTo", "Wants", "PartOf")
+"""Dependencies that hold across nodes when [X-Synod] says them."""
+_TRUE: Final = ("true", "yes", "1", "on", "t")
+_MACHINE: Final = "machine-id"
+_SAMPLE: Final = "instance"
+
+Keys = dict[str, dict[str, None]]
+"""Key of [X-Synod] -> its values, in order."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Remark:
+    """One thing that is not as it was."""
+
+    file: str
+    line: int
+    what: str
+    hint: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Option:
+    """One value of an option in [X-Fleet]."""
+
+    name: str
+    value: str
+    file: str
+    line: int
+
+    def remark(self, what: str, hint: str = "") -> Remark:
+        """Say something of it."""
+        return Remark(file=self.file, line=self.line, what=f"{self.name}={self.value}: {what}", hint=hint)
+
+
+@dataclass(slots=True, kw_only=True)
+class Translation:
+    """What a directory becomes."""
+
+    files: dict[str, str] = field(default_factory=dict)
+    """Path -> text."""
+    commands: list[str] = field(default_factory=list)
+    changed: list[Remark] = field(default_factory=list)
+    dropped: list[Remark] = field(default_factory=list)
+
+
+def translate(units: Mapping[UnitName, UnitFile]) -> Translation:
+    """Translate all units of a directory."""
+    translator = _Translator(units)
+    for unit in units.values():
+        translator.add(unit)
+    result = translator.result
+    result.commands = list(dict.fromkeys(result.commands))
+    result.changed, result.dropped = (
+        sorted(dict.fromkeys(remarks), key=lambda one: (one.file, one.line, one.what))
+        for remarks in (result.changed, result.dropped)
+    )
+    return result
+
+
+class _Translator:
+    def __init__(self, units: Mapping[UnitName, UnitFile]) -> None:
+        self.units = units
+        self.result = Translation()
+        self.everywhere = [name for name, unit in units.items() if _is_global(unit)]
+        self.known = [name for name in units if split_name(name).instance != ""]
+        """Units that can run: no templates."""
+        self.open = [name for name in units if name not in self.known and not self._instances(name)]
+        """Templates of which no instance is known."""
+
+    def _instances(self, template: str) -> list[UnitName]:
+        return [name for name in self.known if name != template and template_of(name) == template]
+
+    def add(self, unit: UnitFile) -> None:
+        """Translate one unit; an instance that is a symlink differs from its template by its neighbours."""
+        path = f"etc/systemd/system/{unit.name}"
+        keys: Keys = {}
+        if split_name(unit.name).suffix in UNSTARTABLE:
+            what = f"{unit.name}: units of this type cannot be started"
+            self.result.dropped.append(Remark(file=unit.ini.path, line=1, what=what))
+        elif unit.is_link:
+            self._keep_apart(unit, unit.name, keys)
+            if keys:
+                self.result.files[f"{path}.d/50-fleet.conf"] = "\n".join([*_section(keys), ""])
+        else:
+            self._place(unit, keys)
+            if unit.name in self.known or unit.name in self.open:
+                self._keep_apart(unit, _concrete(unit.name), keys)
+            self.result.files[path] = self._rewrite(unit, keys)
+
+    # Where it runs
+
+    def _place(self, unit: UnitFile, keys: Keys) -> None:
+        """Translate what a unit says of machines."""
+        is_global = unit.name in self.everywhere
+        metadata: dict[str, list[Option]] = {}
+        if is_global:
+            keys["Instances"] = {"all": None}
+        for number, option in enumerate(_options(unit)):
+            match option.name:
+                case "MachineID" if any(one.name == "MachineID" for one in _options(unit)[:number]):
+                    self.result.dropped.append(option.remark("fleet heeds the first one only"))
+                case "MachineID":
+                    self._demand(option, _MACHINE, option.value, keys)
+                case "MachineOf":
+                    self._follow(unit, option, keys, is_global=is_global)
+                case "MachineMetadata":
+                    metadata.setdefault(option.value.partition("=")[0], []).append(option)
+                case "Conflicts" | "Replaces" | "Global":
+                    pass
+                case "X-ConditionMachineBootID":
+                    self.result.dropped.append(option.remark("a machine has another one after each boot"))
+                case _:
+                    self.result.dropped.append(option.remark("fleet has no such option"))
+        for name, options in metadata.items():
+            self._describe(name, options, keys)
+
+    def _follow(self, unit: UnitFile, option: Option, keys: Keys, *, is_global: bool) -> None:
+        other = _expanded(option.value, _concrete(unit.name))
+        if not is_unit_name(other):
+            self.result.dropped.append(option.remark("no unit has such a name"))
+        elif is_global or other in self.everywhere or template_of(other) in self.everywhere:
+            who = unit.name if is_global else other
+            self.result.dropped.append(option.remark(f"{who} runs on every node"))
+        else:
+            keys.setdefault("ColocateWith", {})[option.value] = None
+
+    def _describe(self, name: str, options: list[Option], keys: Keys) -> None:
+        """Translate all values of one key of metadata, of which a machine needs any."""
+        values = list(dict.fromkeys(option.value.partition("=")[2] for option in options))
+        attribute = f"fleet-{name}" if name in BUILT_IN else name
+        if len(values) == 1:
+            self._demand(options[0], attribute, values[0], keys)
+            return
+        either = ".".join((attribute, *values))
+        what = f"one of {len(values)} values will do, and Where= takes one"
+        if is_attribute_name(either):
+            hint = f"set it on the nodes with {' or '.join(f'{name}={value}' for value in values)}"
+            self._demand(options[0], either, "yes", keys, what, hint)
+        else:
+            hint = "give the nodes that have either an attribute of their own"
+            self.result.dropped.append(options[0].remark(what, hint))
+
+    def _demand(
+        self, option: Option, name: str, value: str, keys: Keys, why: str = "", hint: str = ""
+    ) -> None:
+        """Ask for an attribute, which somebody has to set."""
+        if not is_attribute_name(name) or not is_attribute_value(value):
+            self.result.dropped.append(option.remark("no attribute of a node can be called so"))
+            return
+        keys.setdefault("Where", {})[f"{name}={value}"] = None
+        self.result.commands.append(f"synodctl set-attribute NODE {name} {value}")
+        what = f"{why or 'it runs nowhere before a node has the attribute'}: Where={name}={value}"
+        self.result.changed.append(option.remark(what, hint or "set it on the nodes that match"))
+
+    def _keep_apart(self, unit: UnitFile, name: str, keys: Keys) -> None:
+        """Translate patterns of units that are not to be on the same machine."""
+        for option in _options(unit):
+            if option.name not in ("Conflicts", "Replaces"):
+                continue
+            if template_of(name) in self.everywhere or name in self.everywhere:
+                self.result.dropped.append(option.remark("means nothing for a unit that runs on every node"))
+                continue
+            pattern = _expanded(option.value, name).replace("[^", "[!")
+            found = [one for one in self.known if one != name and fnmatchcase(one, pattern)]
+            apart = [
+                one
+                for one in found
+                if one not in self.everywhere and template_of(one) not in self.everywhere
+            ]
+            for other in apart:
+                keys.setdefault("SeparateFrom", {})[other] = None
+            self._tell(
+                option, found, apart, [one for one in self.open if fnmatchcase(_concrete(one), pattern)]
+            )
+
+    def _tell(
+        self, option: Option, found: list[UnitName], apart: list[UnitName], unknown: list[UnitName]
+    ) -> None:
+        """Say what a list of units does not do that a pattern did."""
+        for other in found:
+            if other not in apart:
+                self.result.dropped.append(option.remark(f"{other} runs on every node"))
+        for template in unknown:
+            hint = "add symlinks to it for them, or write one unit with Instances= if they are all alike"
+            self.result.dropped.append(option.remark(f"no instance of {template} is known", hint))
+        if not found and not unknown:
+            self.result.dropped.append(option.remark("no other unit here has such a name"))
+        elif option.name == "Replaces" and apart:
+            hint = "the other one gives way to a higher Priority= only, and where there is no other node"
+            self.result.changed.append(option.remark("SeparateFrom= sends nobody away", hint))
+        elif apart and not is_unit_name(option.value):
+            what = "SeparateFrom= names the units that are here now"
+            self.result.changed.append(option.remark(what, "add later ones to it"))
+
+    # The text
+
+    def _rewrite(self, unit: UnitFile, keys: Keys) -> str:
+        """Put [X-Synod] in the place of [X-Fleet], and leave the rest as it is."""
+        lines = [[line] for line in unit.text.rstrip("\n").split("\n")]
+        for assignment in unit.ini.assignments:
+            if assignment.section == "Unit" and assignment.key in _MOVED:
+                self._move(unit, assignment, keys, lines)
+        headers = unit.ini.headers
+        ends = [*(header.line for header in headers[1:]), len(lines) + 1]
+        place, comments = 0, list[str]()
+        for header, end in zip(headers, ends, strict=True) if headers else ():
+            if header.name == SECTION:
+                place = place or header.line
+                for number in range(header.line - 1, end - 1):
+                    comments += [
+                        line for line in lines[number] if line.strip() and line.strip()[0] in COMMENTS
+                    ]
+                    lines[number] = []
+        section = _section(keys, comments)
+        if place:
+            lines[place - 1] = [*section, ""]
+        else:
+            lines.append(["", *section])
+        return "\n".join(line for part in lines for line in part).rstrip("\n") + "\n"
+
+    def _move(self, unit: UnitFile, assignment: Assignment, keys: Keys, lines: list[list[str]]) -> None:
+        """Take units of the cluster out of a dependency in [Unit]."""
+        names = [word.strip("\"'") for word in words(assignment.value)]
+        ours = [name for name in names if self._is_ours(name, unit.name)]
+        if not ours:
+            return
+        keys.setdefault(assignment.key, {}).update(dict.fromkeys(ours))
+        rest = " ".join(name for name in names if name not in ours)
+        number = assignment.line - 1
+        while lines[number] and lines[number][0].rstrip().endswith("\\") and number + 1 < len(lines):
+            lines[number] = []
+            number += 1
+        lines[number] = [f"{assignment.key}={rest}"] if rest else []
+        what = f"[Unit] {assignment.key}={' '.join(ours)}: in [X-Synod] now, where it holds across nodes"
+        self.result.changed.append(Remark(file=unit.ini.path, line=assignment.line, what=what))
+
+    def _is_ours(self, name: str, unit: str) -> bool:
+        other = _expanded(name, _concrete(unit))
+        return other in self.units or template_of(other) in self.units
+
+
+def _options(unit: UnitFile) -> list[Option]:
+    """List the options of a unit, by their present names; a line may hold several values in quotes."""
+    return [
+        Option(name=OLD_NAMES.get(one.key, one.key), value=value, file=unit.ini.path, line=one.line)
+        for one in unit.ini.assignments
+        if one.section == SECTION
+        for value in _values(one.value)
+    ]
+
+
+def _values(text: str) -> Iterator[str]:
+    if len(text) > 1 and text[0] == text[-1] == '"':
+        yield from (value for value in text.split('"')[1::2] if value)
+    elif text:
+        yield text
+
+
+def _is_global(unit: UnitFile) -> bool:
+    said = [option.value for option in _options(unit) if option.name == "Global"]
+    return bool(said) and said[-1].lower() in _TRUE
+
+
+def _concrete(name: str) -> str:
+    """Return a name that can run: for a template, that of some instance."""
+    parts = split_name(name)
+    return f"{parts.prefix}@{_SAMPLE}.{parts.suffix}" if parts.instance == "" else name
+
+
+def _expanded(text: str, unit: str) -> str:
+    """Fill in the specifiers; a text with one that fleet does not know means nothing, and names no unit."""
+    try:
+        return expand(text, UnitName(unit), Host())
+    except ValueError:
+        return text
+
+
+def _section(keys: Keys, comments: list[str] | None = None) -> list[str]:
+    return ["[X-Synod]", *(comments or ()), *(f"{key}={' '.join(values)}" for key, values in keys.items())]

@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Snapshots in etcd, and what may be forgotten then: old entries, older snapshots, etcd's own history.
+
+Only the leader writes them, and every step depends on its key: a second one that still takes itself for the
+leader changes nothing. The pieces come first, and count for nothing until the anchor names them.
+"""
+
+from collections.abc import Callable
+
+from synod.base.codec import MalformedError
+from synod.base.ids import Term
+from synod.base.usec import Usec
+from synod.log.etcd.cache import Record
+from synod.log.etcd.election import Office
+from synod.log.etcd.keys import Anchor, decode_value, encode_value, end_of
+from synod.log.etcd.reader import Reader
+from synod.log.etcd.requests import (
+    COMPACTION,
+    TXN,
+    Json,
+    compaction,
+    delete,
+    is_created_at,
+    is_older,
+    nested,
+    put,
+    read,
+    txn,
+)
+from synod.log.etcd.responses import Answer
+from synod.log.etcd.state import Refusal, State
+from synod.log.etcd.timing import HISTORY_USEC, PART_BYTES_MAX
+from synod.log.protocol.events import Compact
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.snapshot import Snapshot, encode_snapshot
+
+
+class Archive:
+    """What the leader does so that etcd does not fill up."""
+
+    def __init__(self, state: State, reader: Reader, office: Office, record: Record) -> None:
+        self._state = state
+        self._reader = reader
+        self._office = office
+        self._record = record
+        self._is_writing = False
+        self._forget_at: Usec | None = None
+        self._old_revision = 0  # what may be forgotten then
+
+    # Snapshots
+
+    def compact(self, event: Compact) -> None:
+        """Write a snapshot of what the host has come to: here, and while leading in etcd as well."""
+        trail = self._reader.trail
+        if not trail.go_to(event.index) or not trail.term:
+            return
+        snapshot = Snapshot(
+            index=trail.index,
+            term=trail.term,
+            configuration=Configuration(),
+            requests=trail.requests.heard(),
+            state=event.state,
+        )
+        self._record.shorten(snapshot)
+        if self._is_writing or not self._office.is_leading:
+            return
+        data = encode_snapshot(snapshot)
+        parts = [data[begin : begin + PART_BYTES_MAX] for begin in range(0, len(data), PART_BYTES_MAX)]
+        place = trail.place
+        anchor = Anchor(revision=place.revision, batches=place.batches, index=place.index, base=Term(0))
+        self._is_writing = True
+        self._step((read(self._state.keys.anchor),), lambda answer: self._begin(anchor, parts, answer))
+
+    def _begin(self, anchor: Anchor, parts: list[bytes], answer: Answer) -> None:
+        before = _anchor_in(answer)
+        if before is not None and before.revision >= anchor.revision:
+            self._is_writing = False
+            return
+        # What another leader may have begun to write under the same names is in the way.
+        prefix = self._state.keys.parts(anchor.revision)
+        names = (prefix, end_of(prefix))
+        # Of a question that was sent twice one copy may come late, when the pieces are this node's own.
+        is_as_read = is_older(*names, answer.revision)
+        self._step((delete(*names),), lambda _: self._write(anchor, parts, 0, before), is_as_read)
+
+    def _step(self, what: tuple[Json, ...], then: Callable[[Answer], None], *when: Json) -> None:
+        """Do something that only the leader may do, and go on if it was done."""
+
+        def answered(answer: Answer | Refusal) -> None:
+            if isinstance(answer, Answer) and answer.succeeded:
+                then(answer)
+            else:
+                self._is_writing = False  # the host offers its state again
+
+        leads = is_created_at(self._state.keys.leader, self._office.created)
+        self._state.ask(TXN, txn(*what, when=(leads, *when)), answered)
+
+    def _write(self, anchor: Anchor, parts: list[bytes], number: int, before: Anchor | None) -> None:
+        """Write the pieces one after the other, then let the anchor name them."""
+        if number < len(parts):
+            name = f"{self._state.keys.parts(anchor.revision)}{number:04x}"
+            self._step((put(name, parts[number]),), lambda _: self._write(anchor, parts, number + 1, before))
+            return
+        keys = self._state.keys
+        anchor = Anchor(
+            revision=anchor.revision,
+            batches=anchor.batches,
+            index=anchor.index,
+            base=before.base if before is not None else Term(0),
+        )
+        steps = [
+            put(keys.anchor, encode_value(anchor)),
+            delete(keys.snapshots, keys.parts(anchor.revision)),
+        ]
+        if before is not None:
+            # Who had read less than the last snapshot has written by now; if not, it is left for later.
+            old = (keys.entries, keys.entries_before(before.revision))
+            steps.append(nested(txn(delete(*old), when=(is_older(*old, anchor.revision),))))
+        self._step(tuple(steps), self._done)
+
+    def _done(self, _: Answer) -> None:
+        self._is_writing = False
+
+    # History
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When etcd may forget a part of its history."""
+        return self._forget_at if self._office.is_leading else None
+
+    def tick(self) -> None:
+        """Let etcd forget what is older than HISTORY_USEC."""
+        if not self._office.is_leading:
+            self._forget_at = None
+        elif self._forget_at is None:
+            self._forget_later()
+        elif self._forget_at <= self._state.now:
+            self._state.ask(COMPACTION, compaction(self._old_revision), lambda _: None)
+            self._forget_later()
+
+    def _forget_later(self) -> None:
+        self._forget_at, self._old_revision = Usec(self._state.now + HISTORY_USEC), self._reader.seen
+
+
+def _anchor_in(answer: Answer) -> Anchor | None:
+    """Return the anchor that was found; None also for one that nobody could have read."""
+    try:
+        return decode_value(Anchor, answer.pairs[0].value) if answer.pairs else None
+    except MalformedError:
+        return None

@@ -1,0 +1,158 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Looks at etcd: short questions that it answers only with a majority of its members.
+
+Each is a linearizable read: it shows all that was acknowledged anywhere before it was asked (etcd.io, "etcd
+API guarantees"). One at a time serves all who wait; without anybody there is one every LOOK_USEC. From them
+follow whether there is a quorum, read barriers, whether this node still leads, and whether the watch is
+stuck. While this node leads, a look now and then writes its key as well (office.py).
+"""
+
+from typing import Final
+
+from synod.base.usec import Usec
+from synod.log.etcd.election import Office
+from synod.log.etcd.keys import after
+from synod.log.etcd.reader import Reader
+from synod.log.etcd.requests import TXN, is_created_at, read, txn
+from synod.log.etcd.responses import Answer, Pair
+from synod.log.etcd.state import Refusal, State
+from synod.log.etcd.timing import LOOK_PATIENCE_USEC, LOOK_USEC
+from synod.log.protocol.effects import ReadFailed, ReadReady
+from synod.log.protocol.timing import PENDING_READS_MAX
+
+_NOTHING: Final = Pair(key="", value=b"", created=0, modified=0, version=0)
+
+
+class Looks:
+    """What this node asks of etcd, and those on this node who wait for it."""
+
+    def __init__(self, state: State, reader: Reader, office: Office) -> None:
+        self._state = state
+        self._reader = reader
+        self._office = office
+        self.is_quorate = False
+        """Whether etcd answers."""
+
+        self._silent_since: Usec | None = None  # when the oldest look was begun that was not answered
+        self._look_at = Usec(0)
+        self._is_looking = False
+        self._until: dict[int, Usec] = {}  # token -> when its caller is given up, in the order of these
+        self._waiting: list[int] = []
+        self._known: dict[int, int] = {}  # token -> batches that have to be delivered first
+        self._missing_since: Usec | None = None
+        self._missing_after = (0, 0)
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When to look, to give somebody up, or to conclude that etcd is out of reach."""
+        look_at = None if self._is_looking else self._look_at
+        times = (look_at, self._cut_off_at, next(iter(self._until.values()), None))
+        return min((time for time in times if time is not None), default=None)
+
+    @property
+    def _cut_off_at(self) -> Usec | None:
+        """When silence means something: sooner to a leader, for the others may elect another one by then."""
+        if self._silent_since is None or not self.is_quorate:
+            return None
+        timing = self._state.timing
+        if self._office.is_leading:  # its election was an answer too
+            return Usec(max(self._silent_since, self._office.taken_at) + timing.election_min)
+        return Usec(self._silent_since + timing.election_max)
+
+    def tick(self) -> None:
+        """Do what is due."""
+        now, cut_off_at = self._state.now, self._cut_off_at
+        for token in [token for token, until in self._until.items() if until <= now]:
+            self._fail(token)
+        if cut_off_at is not None and cut_off_at <= now:
+            if self._office.is_leading:
+                self._office.resign()
+            else:
+                self.is_quorate = False
+        if self._look_at <= now and not self._is_looking:
+            self._look()
+
+    # Barriers
+
+    def ask(self, token: int) -> None:
+        """Take a read of a caller on this node."""
+        # Who has just been elected was answered, though not by a look.
+        is_quorate = self.is_quorate or self._office.is_leading
+        if not is_quorate or len(self._until) >= PENDING_READS_MAX:
+            self._state.effects.append(ReadFailed(token=token))
+            return
+        self._until[token] = Usec(self._state.now + self._state.timing.election_max)
+        self._waiting.append(token)
+        if not self._is_looking:
+            self._look()
+
+    def settle(self) -> None:
+        """Answer those for whom enough is delivered."""
+        for token in [token for token, batches in self._known.items() if batches <= self._reader.batches]:
+            del self._known[token], self._until[token]
+            self._state.effects.append(ReadReady(token=token, index=self._reader.index))
+
+    def _fail(self, token: int) -> None:
+        if self._until.pop(token, None) is not None:
+            self._known.pop(token, None)
+            self._state.effects.append(ReadFailed(token=token))
+
+    # Looks
+
+    def _look(self) -> None:
+        state, office = self._state, self._office
+        tokens, self._waiting = self._waiting, []
+        began_at, mark, created = state.now, office.mark, office.created if office.is_leading else None
+        self._is_looking = True
+        self._silent_since = self._silent_since if self._silent_since is not None else began_at
+        self._look_at = Usec(began_at + LOOK_USEC)
+        head = read(state.keys.leader, after(state.keys.newest))
+        question = txn(head)
+        if mark:
+            leads = is_created_at(state.keys.leader, office.created)
+            question = txn(*mark, head, when=(leads,), otherwise=(head,))
+
+        def answered(answer: Answer | Refusal) -> None:
+            self._is_looking = False
+            if isinstance(answer, Refusal):
+                for token in tokens:
+                    self._fail(token)
+                return
+            self.is_quorate, self._silent_since = True, None
+            if mark and answer.succeeded:
+                office.marked(began_at)
+            self._learn(answer, tokens, created)
+            if self._waiting:
+                self._look()
+
+        state.ask(TXN, question, answered, LOOK_PATIENCE_USEC)
+
+    def _learn(self, answer: Answer, tokens: list[int], created: int | None) -> None:
+        """Draw the conclusions; ``created`` is the term of this node's office when it asked."""
+        keys, pairs = self._state.keys, {pair.key: pair for pair in answer.pairs}
+        leader, marks, newest = (
+            pairs.get(name, _NOTHING) for name in (keys.leader, keys.marks, keys.newest)
+        )
+        for token in tokens:
+            if created not in (None, leader.created):
+                self._fail(token)
+            elif token in self._until:
+                self._known[token] = newest.version
+        # Leaders write now and then, so this shows a watch that is stuck even when nobody proposes anything.
+        is_missing = (
+            newest.version > self._reader.batches
+            or marks.version > self._reader.marks
+            or bool(leader.version) is self._office.is_vacant
+        )
+        self._watch_the_watch(is_missing=is_missing)
+
+    def _watch_the_watch(self, *, is_missing: bool) -> None:
+        """Doubt it when there are changes, and none has come for too long."""
+        now, told = self._state.now, (self._reader.batches, self._reader.marks)
+        if not is_missing:
+            self._missing_since = None
+        elif self._missing_since is None or told != self._missing_after:
+            self._missing_since, self._missing_after = now, told
+        elif now - self._missing_since >= self._state.timing.election_min:
+            self._missing_since = now
+            self._reader.doubt()

@@ -1,0 +1,283 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The one order as this node reads it: all there is at one revision, then every change after it.
+
+etcd promises that a watch is ordered, reliable and atomic (etcd.io, "etcd API guarantees"). Releases of 3.4
+and 3.5 have broken that (etcd's issues 18089 and 19179), and a replica that misses one entry is wrong for
+good. So nothing hangs on it: all that matters counts up the version of a key beside it, and whoever finds a
+gap there reads everything anew.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import Final
+
+from synod.base.codec import MalformedError
+from synod.base.ids import Index, Term
+from synod.base.usec import Usec
+from synod.log.etcd.cache import Place, Record, Trail
+from synod.log.etcd.election import Office
+from synod.log.etcd.keys import Anchor, Batch, after, decode_value, end_of
+from synod.log.etcd.requests import TXN, WATCH, read, txn, watch
+from synod.log.etcd.responses import Answer, Pair
+from synod.log.etcd.state import Refusal, State
+from synod.log.etcd.timing import PAGE_PAIRS_MAX, RETRY_USEC
+from synod.log.protocol.dedup import EffectiveRequests
+from synod.log.protocol.effects import Committed, Install
+from synod.log.protocol.snapshot import decode_snapshot
+
+_NOTHING: Final = Anchor(revision=0, batches=0, index=Index(0), base=Term(0))
+_LOSS: Final = (
+    "was it restored from a backup, or were its keys deleted? synod.conf(5), LOG IN ETCD, says how to go on"
+)
+
+
+@dataclass(slots=True, kw_only=True)
+class _Picture:
+    """All that etcd has at one revision, while it is being read."""
+
+    revision: int
+    anchor: Anchor
+    leader: Pair | None
+    batches: int
+    marks: int
+    parts: list[Pair] = field(default_factory=list)
+    entries: list[Pair] = field(default_factory=list)
+
+
+class Reader:
+    """Delivers entries in their order, each once."""
+
+    def __init__(self, state: State, office: Office, record: Record, *, may_be_empty: bool) -> None:
+        self._may_be_empty = may_be_empty
+        self._state = state
+        self._office = office
+        self._record = record
+        self.revision = 0
+        """Everything that was written up to here is delivered: no watch is trusted beyond the last batch."""
+
+        self.batches = 0
+        """How many batches that is, since the log began."""
+
+        self.marks = 0
+        """How often leaders have written their keys."""
+
+        self.index = Index(0)
+        self.term = Term(0)
+        """Of the last entry delivered."""
+
+        self.trail = Trail()
+        self._requests = EffectiveRequests()
+        self._installed = Index(0)  # what the last snapshot covers
+        self.seen = 0
+        """Revision up to which the watch has told anything."""
+
+        self._is_following = False
+        self._tried_at = Usec(0)
+        self._again: tuple[Usec, Callable[[], None]] | None = None
+
+    @property
+    def deadline(self) -> Usec | None:
+        """When to try again what etcd did not answer."""
+        return self._again[0] if self._again is not None else None
+
+    def tick(self) -> None:
+        """Try again."""
+        if self._again is not None and self._again[0] <= self._state.now:
+            again, self._again = self._again[1], None
+            again()
+
+    def _retry(self, what: Callable[[], None]) -> None:
+        self._again = (max(self._state.now, Usec(self._tried_at + RETRY_USEC)), what)
+
+    # All there is
+
+    def begin(self) -> None:
+        """Tell the host what this node knew when it ended, then read what etcd has."""
+        self._state.effects += self._record.recall(self.trail)
+        self.load()
+
+    def load(self) -> None:
+        """Read everything that this node does not know, then follow."""
+        self._is_following, self._tried_at = False, self._state.now
+        keys = self._state.keys
+        question = txn(read(keys.anchor), read(keys.leader, after(keys.newest)))
+        self._state.ask(TXN, question, self._look_around)
+
+    def _look_around(self, answer: Answer | Refusal) -> None:
+        if isinstance(answer, Refusal):
+            return self._retry(self.load)
+        keys, pairs = self._state.keys, {pair.key: pair for pair in answer.pairs}
+        batches, marks = (pairs[name].version if name in pairs else 0 for name in (keys.newest, keys.marks))
+        try:
+            anchor = decode_value(Anchor, pairs[keys.anchor].value) if keys.anchor in pairs else _NOTHING
+        except MalformedError as error:
+            return self._state.fail(f"'{keys.anchor}' in etcd is not understood: {error}")
+        picture = _Picture(
+            revision=answer.revision,
+            anchor=anchor,
+            leader=pairs.get(keys.leader),
+            batches=batches,
+            marks=marks,
+        )
+        if not (picture.batches or anchor.index or self.batches or self._may_be_empty):
+            text = "are its address and the prefix the same as on the other nodes, and has it all its data?"
+            return self._state.fail(f"etcd has nothing under '{keys.entries}': {text}")
+        if picture.revision < self.revision or picture.batches < self.batches:
+            return self._fail_forgotten()
+
+        def read_entries() -> None:
+            self._read_all(picture, keys.entries, picture.entries, lambda: self._take(picture))
+
+        if anchor.index > self.index:
+            return self._read_all(picture, keys.parts(anchor.revision), picture.parts, read_entries)
+        return read_entries()
+
+    def _read_all(self, picture: _Picture, prefix: str, found: list[Pair], then: Callable[[], None]) -> None:
+        """Read all pairs whose names begin with ``prefix``, as they were when the picture was begun."""
+
+        def ask() -> None:
+            first = after(found[-1].key) if found else prefix
+            question = read(first, end_of(prefix), limit=PAGE_PAIRS_MAX, revision=picture.revision)
+            self._state.ask(TXN, txn(question), take)
+
+        def take(answer: Answer | Refusal) -> None:
+            if isinstance(answer, Refusal):
+                return self._retry(self.load)  # perhaps etcd has forgotten that revision by now
+            found.extend(answer.pairs)
+            return ask() if answer.has_more and answer.pairs else then()
+
+        ask()
+
+    def _fail_forgotten(self) -> None:
+        entries = self._state.keys.entries
+        self._state.fail(f"etcd has forgotten entries under '{entries}' that it had: {_LOSS}")
+
+    def _take(self, picture: _Picture) -> None:
+        if not self.revision:
+            self.trail = Trail()  # what was recalled has no places in etcd
+        if picture.anchor.index > self.index and not self._install(picture):
+            return
+        anchor, by_age = picture.anchor, sorted(picture.entries, key=lambda pair: pair.modified)
+        entries = [pair for pair in by_age if pair.modified > anchor.revision]
+        if anchor.batches + len(entries) != picture.batches:
+            count = f"of {picture.batches - anchor.batches} batches {len(entries)} are there"
+            return self._state.fail(
+                f"entries are missing in etcd under '{self._state.keys.entries}': {count}"
+            )
+        if not all(self._deliver(pair) for pair in entries[self.batches - anchor.batches :]):
+            return
+        if self.index < self._record.index:
+            return self._fail_forgotten()
+        self.revision = self.seen = picture.revision
+        self.marks = picture.marks
+        self._office.begin(picture.leader, picture.anchor.base)
+        self._follow()
+
+    def _install(self, picture: _Picture) -> bool:
+        try:
+            snapshot = decode_snapshot(b"".join(pair.value for pair in picture.parts))
+        except MalformedError as error:
+            self._state.fail(f"the snapshot in etcd is damaged: {error}")
+            return False
+        anchor = picture.anchor
+        place = Place(revision=anchor.revision, batches=anchor.batches, index=anchor.index)
+        self.trail.restart(place, snapshot.index, snapshot.term, snapshot.requests)
+        self._requests = EffectiveRequests(snapshot.requests)
+        self.index, self.term, self.batches = anchor.index, snapshot.term, anchor.batches
+        self._installed = snapshot.index
+        if snapshot.index > self._record.index:
+            self._record.begin_after(snapshot)
+            effect = Install(index=snapshot.index, term=snapshot.term, state=snapshot.state)
+            self._state.effects.append(effect)
+        return True
+
+    # Every change
+
+    def _follow(self) -> None:
+        self._is_following, self._tried_at = True, self._state.now
+        keys = self._state.keys
+        question = watch(keys.entries, after(keys.newest), self.seen + 1)
+        self._state.ask(WATCH, question, self._see)
+
+    def doubt(self) -> None:
+        """Read everything anew: something should have come and has not."""
+        if self._is_following and self._again is None:
+            self.load()
+
+    def _see(self, answer: Answer | Refusal) -> None:
+        if not self._is_following:
+            return None
+        if isinstance(answer, Refusal):
+            return self._retry(self._follow)
+        if answer.is_cancelled:
+            return self.load()
+        for revision, pairs in groupby(answer.pairs, key=lambda pair: pair.modified):
+            if revision > self.seen and not self._see_step(revision, {pair.key: pair for pair in pairs}):
+                return None
+        return None
+
+    def _see_step(self, revision: int, pairs: dict[str, Pair]) -> bool:
+        """Take all that was done at one revision; return whether to go on."""
+        keys = self._state.keys
+        written = [pair for name, pair in pairs.items() if name.startswith(keys.entries) and pair.version]
+        marked = [pair for name, pair in pairs.items() if name == keys.leader and pair.version]
+        if not (
+            _is_next(written, pairs.get(keys.newest), self.batches)
+            and _is_next(marked, pairs.get(keys.marks), self.marks)
+        ):
+            self.load()
+            return False
+        if not all(self._deliver(pair) for pair in written):
+            return False
+        self.marks += len(marked)
+        self.revision = revision if written else self.revision
+        self.seen = revision
+        if keys.leader in pairs:
+            self._office.see(pairs[keys.leader], pairs.get(keys.heir))
+        return True
+
+    def _deliver(self, pair: Pair) -> bool:
+        """Deliver one batch; return whether it was understood."""
+        try:
+            batch = decode_value(Batch, pair.value)
+        except MalformedError as error:
+            text = f"is not understood; does a newer version run on another node? ({error})"
+            self._state.fail(f"'{pair.key}' in etcd {text}")
+            return False
+        self.batches += 1
+        self.term = max(self.term, batch.term)
+        for entry in batch.entries:
+            self.index = Index(self.index + 1)
+            if self.index > self._installed:
+                is_new = self._requests.take(entry.req)
+                effect = Committed(
+                    index=self.index,
+                    term=self.term,
+                    req=entry.req,
+                    payload=entry.payload,
+                    duplicate=not is_new,
+                )
+                if not self._tell(effect):
+                    return False
+        place = Place(revision=pair.modified, batches=self.batches, index=self.index)
+        self.trail.add(place, self.term, tuple(entry.req for entry in batch.entries))
+        return True
+
+    def _tell(self, entry: Committed) -> bool:
+        """Tell the host of an entry that its disk did not have; return False if that contradicts it."""
+        if self._record.contradicts(entry):
+            entries = self._state.keys.entries
+            self._state.fail(f"etcd has another entry {entry.index} under '{entries}' than it had: {_LOSS}")
+            return False
+        if entry.index > self._record.index:
+            self._record.add(entry)
+            self._state.effects.append(entry)
+        return True
+
+
+def _is_next(written: list[Pair], counter: Pair | None, count: int) -> bool:
+    """Whether nothing is missing between the last ``count`` writes of a kind and these."""
+    if counter is None:
+        return not written
+    return len(written) == 1 and counter.version == count + 1

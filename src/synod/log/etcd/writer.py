@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Proposals on their way into etcd: one transaction at a time, with all that waited for it.
+
+So the proposals of one node keep their order, and many cost as much as one. A transaction is sent once; when
+its outcome is unknown, so is that of its proposals, and whoever repeats one names it by the same ``req``.
+"""
+
+from collections import deque
+from typing import Final
+
+from synod.log.etcd.election import Office
+from synod.log.etcd.keys import Batch, Proposal, encode_value
+from synod.log.etcd.reader import Reader
+from synod.log.etcd.requests import TXN, is_created_at, put, txn
+from synod.log.etcd.responses import Answer
+from synod.log.etcd.state import Refusal, State
+from synod.log.protocol.effects import Committed, Install, ProposalRejected
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import Propose
+from synod.log.protocol.timing import (
+    BATCH_BYTES_MAX,
+    BATCH_ENTRIES_MAX,
+    PAYLOAD_BYTES_MAX,
+    PENDING_PROPOSALS_MAX,
+)
+
+_LIFE_LIMIT: Final = 1 << 62
+
+
+class Writer:
+    """The proposals of this node whose outcome is open."""
+
+    def __init__(self, state: State, reader: Reader, office: Office) -> None:
+        self._state = state
+        self._reader = reader
+        self._office = office
+        self._life = state.entropy.below(_LIFE_LIMIT)
+        self._number = 0
+        self._open: dict[ReqId, None] = {}
+        self._waiting: deque[Propose] = deque()
+        self._is_writing = False
+
+    def propose(self, event: Propose, *, quorate: bool) -> None:
+        """Take a proposal of a caller on this node."""
+        if event.req in self._open:
+            return  # one outcome answers both
+        reason = self._refusal(event, quorate=quorate)
+        if reason:
+            self._reject(event.req, reason, is_definite=True)
+            return
+        self._open[event.req] = None
+        self._waiting.append(event)
+        self._write()
+
+    def _refusal(self, event: Propose, *, quorate: bool) -> str:
+        if not event.req.is_valid:
+            return f"the request id {event.req} is not within its limits"
+        if len(event.payload) > PAYLOAD_BYTES_MAX:
+            return f"the payload has {len(event.payload)} bytes, at most {PAYLOAD_BYTES_MAX} are possible"
+        if len(self._open) >= PENDING_PROPOSALS_MAX:
+            return "too many proposals of this node are open; try again later"
+        return "" if quorate else "etcd does not answer"
+
+    def _write(self) -> None:
+        if self._is_writing or not self._waiting:
+            return
+        state, batch = self._state, [self._waiting.popleft()]
+        size = len(batch[0].payload)
+        while self._waiting and len(batch) < BATCH_ENTRIES_MAX:
+            size += len(self._waiting[0].payload)
+            if size > BATCH_BYTES_MAX:
+                break
+            batch.append(self._waiting.popleft())
+        self._is_writing = True
+        self._number += 1
+        name = state.keys.entry(self._reader.revision, state.name, self._life, self._number)
+        entries = tuple(Proposal(req=one.req, payload=one.payload) for one in batch)
+        value = encode_value(Batch(term=self._office.term, entries=entries))
+
+        def answered(answer: Answer | Refusal) -> None:
+            self._is_writing = False
+            if isinstance(answer, Refusal):
+                self._give_up([entry.req for entry in entries], answer)
+            self._write()
+
+        question = txn(put(name, value), put(state.keys.newest), when=(is_created_at(name, 0),))
+        state.ask(TXN, question, answered)
+
+    def _give_up(self, reqs: list[ReqId], refusal: Refusal) -> None:
+        """Reject what was sent, and what waited behind it: their owners repeat them, in this order."""
+        behind = [event.req for event in self._waiting]
+        self._waiting.clear()
+        for req in (*reqs, *behind):
+            if req in self._open:  # else an earlier attempt has come to its end
+                del self._open[req]
+                self._reject(req, refusal.reason, is_definite=refusal.is_definite or req in behind)
+
+    def settle(self) -> None:
+        """Note the outcomes among the effects of this step."""
+        for effect in tuple(self._state.effects):
+            match effect:
+                case Committed(req=req):
+                    self._open.pop(req, None)
+                case Install():
+                    waiting = [one.req for one in self._waiting]
+                    reason = "a snapshot has taken the place of the entries, perhaps of this one"
+                    sent = [req for req in self._open if req not in waiting]
+                    self._give_up(sent, Refusal(reason=reason, is_definite=False))
+
+    def _reject(self, req: ReqId, reason: str, *, is_definite: bool) -> None:
+        self._state.effects.append(ProposalRejected(req=req, reason=reason, definite=is_definite))

@@ -1,0 +1,279 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What all parts of one log share: term, vote, role, entries, and the gate before all that leaves.
+
+The gate is the one place that enforces "durable before it is said" (dissertation, section 3.8): a message
+leaves only when the term and vote under which it was made are durable. What a message says about entries is
+limited to durable ones by those who write it, with ``log.stable``.
+"""
+
+from collections import deque
+from collections.abc import Mapping
+from typing import Final
+
+from synod.base.ids import Index, NodeName, Term
+from synod.base.machine import Entropy
+from synod.base.usec import Usec
+from synod.log.protocol.delivery import Delivery
+from synod.log.protocol.effects import Effect, Install, Persist, Role, Send
+from synod.log.protocol.entries import Durable, Entry, HardState, Log
+from synod.log.protocol.membership import Configuration, Views
+from synod.log.protocol.messages import Message
+from synod.log.protocol.quorum import Outcome, reached, tally
+from synod.log.protocol.snapshot import Snapshot
+from synod.log.protocol.timing import Timing
+from synod.log.protocol.two_node import electorates, partner
+
+_WITHHELD_MAX: Final = 1024
+"""Messages that wait for the disk, a minute of heartbeats; beyond it the oldest is dropped as if lost."""
+
+
+class State:
+    """Mutable state of one log; every part reads it, and changes it through a method where there is one."""
+
+    def __init__(self, *, name: NodeName, timing: Timing, entropy: Entropy, durable: Durable,
+                 initial: Configuration) -> None:
+        """Begin with what is durable; ``initial`` are the members before the first entry."""
+        hard_state, snapshot = durable.hard_state, durable.snapshot
+        self.name = name
+        self.timing = timing
+        self.entropy = entropy
+        if snapshot is None:
+            self.log, self.views = Log(durable.entries), Views(initial, Index(0))
+        else:
+            self.log = Log(durable.entries, base_index=snapshot.index, base_term=snapshot.term)
+            self.views = Views(snapshot.configuration, snapshot.index)
+        for entry in durable.entries:
+            self._note_configuration(entry)
+        self.term: Term = hard_state.term
+        self.vote: NodeName | None = hard_state.vote
+        self.commit: Index = self.log.base_index
+        self.horizon: Index = hard_state.horizon
+        self.posture = Role.FOLLOWER
+        """The role, apart from being a learner, which follows from the configuration."""
+
+        self.leader: NodeName | None = None
+        self.is_reluctant = False
+        """Whether this node lets the others campaign first: it leads only when nobody else can."""
+
+        self.contact: Usec | None = None
+        """When, as far as known here, a majority last answered a leader; None: too long ago, or never."""
+
+        self.confirmed_at = Usec(0)
+        """When this node last answered a leader, or was one; what it did before its start counts as done at
+        the start.
+        """
+
+        self.absent: NodeName | None = None
+        """Who was proved to be off and not heard since; see pair.py for what follows from it."""
+
+        self.snapshot = snapshot
+        """The newest that is durable; what is gone from the log is in it."""
+
+        self.is_installing = False
+        """Whether a leader's snapshot is being written: until it is durable the log stays as it is."""
+
+        self._is_current = False
+        self._inherited = self.log.last_index
+        """Up to where entries may have been committed without a word from this life of the node."""
+        self.now = Usec(0)
+        self.effects: list[Effect] = []
+        self._delivery = Delivery(snapshot)
+        self._unsaved_snapshot: Snapshot | None = None
+        self._written = hard_state
+        self._seq = 0
+        self._durable_seq = 0
+        self._barrier = 0  # the Persist that carries the present term and vote
+        self._withheld: deque[tuple[int, Send]] = deque(maxlen=_WITHHELD_MAX)
+
+    @property
+    def role(self) -> Role:
+        """Role as seen from outside."""
+        if self.posture is Role.FOLLOWER and not self.may_campaign:
+            return Role.LEARNER
+        return self.posture
+
+    @property
+    def voters(self) -> tuple[NodeName, ...]:
+        """Voters of the configuration in effect."""
+        return self.views.current.voters
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether this node votes in the configuration in effect."""
+        return self.name in self.voters
+
+    @property
+    def may_campaign(self) -> bool:
+        """Whether this node is a voter, or was one and its removal is not known to be committed.
+
+        In the second case it may be the only one whose log is long enough to be elected (section 4.2.2); it
+        then needs the votes of the others and counts for nothing itself. The same holds of one of a pair
+        that has a say in what follows (log.protocol.two_node).
+        """
+        is_known = self.is_voter or self.name in self.views.at(self.commit).voters
+        return is_known or self.name in self.electors
+
+    @property
+    def lacks_committed_entries(self) -> bool:
+        """Whether the cluster is known to have committed more than this log holds."""
+        return self.is_installing or self.horizon > self.log.last_index
+
+    # Agreement
+
+    @property
+    def electorates(self) -> tuple[tuple[NodeName, ...], ...]:
+        """The sets of voters each of which has to agree; one, but for a change away from two voters."""
+        return electorates(self.views.open_after(self.commit))
+
+    @property
+    def electors(self) -> tuple[NodeName, ...]:
+        """Everyone whose word may count, by name."""
+        sets = self.electorates
+        return sets[0] if len(sets) == 1 else tuple(sorted({voter for voters in sets for voter in voters}))
+
+    @property
+    def partner(self) -> NodeName | None:
+        """The voter without which this one may go on once it is proved to be off; None: there is none."""
+        if not self._is_current or self.is_installing:
+            return None
+        return partner(self.name, self.views.open_after(self.commit))
+
+    def agreed(self, values: Mapping[NodeName, int]) -> int:
+        """Return the highest value that a majority of every electorate has reached."""
+        if self.absent is not None and self.absent == self.partner:
+            values = {**values, self.absent: values[self.name]}
+        return min(reached(voters, values) for voters in self.electorates)
+
+    def is_elected(self, votes: Mapping[NodeName, bool]) -> bool:
+        """Whether these votes are a majority of every electorate."""
+        if self.absent is not None and self.absent == self.partner:
+            votes = {**votes, self.absent: votes.get(self.name, False)}
+        return all(tally(voters, votes) is Outcome.WON for voters in self.electorates)
+
+    def may_elect(self, last_term: Term, last_index: Index) -> bool:
+        """Whether a log that ends so holds all that this node would have to answer for.
+
+        An elector answers for its whole log (section 3.6.1). Who is none any more has a say only in the
+        opinion of nodes that do not know it yet, and answers for what is committed: it may have led after
+        its own demotion, and hold entries that nobody else needs.
+        """
+        if self.name in self.electors:
+            return self.log.is_up_to_date(last_term, last_index)
+        return (last_term, last_index) >= (self.log.term_at(self.commit), self.commit)
+
+    # Term and role
+
+    def become_follower(self, term: Term, leader: NodeName | None) -> None:
+        """Follow; a newer term forgets the vote."""
+        assert term >= self.term
+        if self.posture is Role.LEADER:
+            self.confirmed_at = self.now
+        if term > self.term:
+            self.term, self.vote = term, None
+        self.posture, self.leader = Role.FOLLOWER, leader
+
+    # Entries
+
+    def append(self, entry: Entry) -> None:
+        """Add an entry; a configuration takes effect now."""
+        self.log.append(entry)
+        self._note_configuration(entry)
+
+    def truncate(self, index: Index) -> None:
+        """Remove the entries from ``index``, none of them committed, and their configurations."""
+        assert index > self.commit
+        self.log.truncate(index)
+        self.views.truncate(index)
+
+    def commit_to(self, index: Index) -> None:
+        """Emit what is committed up to ``index``, as far as this log holds it."""
+        for entry in self.log.between(Index(self.commit + 1), index):
+            self.commit = entry.index
+            effect = self._delivery.deliver(entry)
+            if effect is not None:
+                self.effects.append(effect)
+        self.horizon = max(self.horizon, self.commit)
+        is_of_this_term = self.leader is not None and self.log.term_at(self.commit) == self.term
+        if is_of_this_term and self.commit > self._inherited:
+            self._is_current = True
+        if self.absent is not None and self.absent not in self.electors:
+            self.absent = None  # the proof has served; a later one has to be younger
+
+    def install(self, snapshot: Snapshot) -> None:
+        """Let a leader's snapshot, which is durable, take the place of the log and of the host's state."""
+        self.is_installing = False
+        self.log.restart(snapshot.index, snapshot.term)
+        self.views = Views(snapshot.configuration, snapshot.index)
+        self._delivery = Delivery(snapshot)
+        self.effects.append(Install(index=snapshot.index, term=snapshot.term, state=snapshot.state))
+        self.commit = self._inherited = snapshot.index
+        self.commit_to(snapshot.index)
+
+    def forget(self, index: Index, tail_bytes: int) -> None:
+        """Let go of what a durable snapshot covers, but for the last ``tail_bytes`` of entries."""
+        self.log.forget(index, tail_bytes)
+        self.views.forget(index)
+
+    def _note_configuration(self, entry: Entry) -> None:
+        if entry.configuration is not None:
+            self.views.append(entry.index, entry.configuration)
+
+    # The gate
+
+    @property
+    def is_vote_durable(self) -> bool:
+        """Whether the present term and vote are durable."""
+        return not self._is_vote_unsaved and self._durable_seq >= self._barrier
+
+    @property
+    def _is_vote_unsaved(self) -> bool:
+        return (self.term, self.vote) != (self._written.term, self._written.vote)
+
+    @property
+    def _is_end_of_pair_unsaved(self) -> bool:
+        """Whether, started again from what is written, this node would wait for a pair that has no say."""
+        return electorates(self.views.open_after(self._written.commit)) != self.electorates
+
+    def send(self, peer: NodeName, message: Message, *, can_wait: bool = False) -> None:
+        """Send now, or as soon as the present term and vote are durable."""
+        effect = Send(peer=peer, message=message, can_wait=can_wait)
+        if self.is_vote_durable:
+            self.effects.append(effect)
+        else:
+            self._withheld.append((self._seq + 1 if self._is_vote_unsaved else self._barrier, effect))
+
+    def save(self, snapshot: Snapshot) -> None:
+        """Have a snapshot written, in place of the last one."""
+        self._unsaved_snapshot = snapshot
+
+    def flush(self) -> None:
+        """Hand over what has to be written, ahead of the other effects so that the disk starts first.
+
+        Commit index and horizon are written along: the horizon must be durable no later than the entries
+        that came with it. Only the end of a pair is worth a write of its own.
+        """
+        is_vote_unsaved = self._is_vote_unsaved
+        if not (is_vote_unsaved or self.log.has_unsaved or self._unsaved_snapshot is not None
+                or self._is_end_of_pair_unsaved):
+            return
+        self._seq += 1
+        if is_vote_unsaved:
+            self._barrier = self._seq
+        hard_state = HardState(term=self.term, vote=self.vote, commit=self.commit, horizon=self.horizon)
+        cut, entries = self.log.take_unsaved(self._seq)
+        self.effects.insert(0, Persist(seq=self._seq, truncate_from=cut, entries=entries,
+                                       hard_state=hard_state if hard_state != self._written else None,
+                                       snapshot=self._unsaved_snapshot))
+        self._written, self._unsaved_snapshot = hard_state, None
+
+    def persisted(self, seq: int) -> None:
+        """Note what is durable and let go what waited for it."""
+        assert seq <= self._seq
+        self._durable_seq = max(self._durable_seq, seq)
+        self.log.saved(seq)
+        while self._withheld and self._withheld[0][0] <= self._durable_seq:
+            self.effects.append(self._withheld.popleft()[1])
+
+    def mute(self) -> None:
+        """Drop what waited for the disk: it will never be durable."""
+        self._withheld.clear()

@@ -1,0 +1,379 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Any log core as an OrderedLog: callers' questions to events, effects to their answers.
+
+Knows no disk, no network and no engine: what a core asks of the world goes to a performer.
+
+Callers that wait for the core's answer, each for a limited time.
+
+The numbers of one member's appends.
+
+Law: a retry is recognised among the latest WINDOW numbers (log.protocol.dedup), and an older one is taken for
+     what took effect long ago. So no number is wasted on what was refused: callers that try again and again
+     while there is no quorum would make the log forget whose outcome is open.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
+from itertools import count
+from typing import Generic, Protocol, TypeVar
+
+from synod.base.errors import (
+    IndefiniteError,
+    NotQuorateError,
+    RefusedError,
+    StorageError,
+    SynodError,
+    UsageError,
+)
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.log.protocol.dedup import WINDOW
+from synod.log.protocol.effects import (
+    ChangeRejected,
+    Committed,
+    Effect,
+    Install,
+    ProposalRejected,
+    QuorumLost,
+    QuorumRegained,
+    ReadFailed,
+    ReadReady,
+    RoleChanged,
+    StorageFailed,
+    TransferRejected,
+    ViewChange,
+)
+from synod.log.protocol.entries import ReqId
+from synod.log.protocol.events import (
+    ChangeMembership,
+    Compact,
+    Event,
+    Propose,
+    ReadIndexRequest,
+    Several,
+    Tick,
+    TransferLeadership,
+)
+from synod.log.protocol.interface import LogCore
+from synod.log.protocol.membership import Configuration, Operation
+from synod.log.protocol.timing import PAYLOAD_BYTES_MAX
+from synod.log.runtime.batch import pack, unpack
+from synod.log.runtime.history import History
+from synod.log.runtime.host import Host
+from synod.log.runtime.ordered import (
+    BEGINNING,
+    PATIENCE,
+    BusyError,
+    OutcomeUnknownError,
+    Position,
+    Status,
+    TooLargeError,
+)
+from synod.log.runtime.ordered import Event as StreamEvent
+
+KeyT = TypeVar("KeyT")
+AnswerT = TypeVar("AnswerT")
+Change = tuple[Operation, NodeName]
+
+
+class Questions(Generic[KeyT, AnswerT]):
+    """Open questions of one kind, by what the answer will name."""
+
+    def __init__(self, late: Callable[[KeyT], SynodError]) -> None:
+        """``late`` says what it means that there was no answer in time."""
+        self._late = late
+        self._open: dict[KeyT, asyncio.Future[AnswerT]] = {}
+        self._due: dict[KeyT, float] = {}
+        self._alarm: asyncio.TimerHandle | None = None  # rings when the first is due, or before
+
+    async def ask(self, key: KeyT, put: Callable[[], None], patience: Usec) -> AnswerT:
+        """Put a question and wait for its answer."""
+        if key in self._open:
+            raise UsageError(f"somebody waits for {key} already")
+        loop = asyncio.get_running_loop()
+        answer: asyncio.Future[AnswerT] = loop.create_future()
+        self._open[key], self._due[key] = answer, loop.time() + patience / USEC_PER_SEC
+        if self._alarm is None or self._due[key] < self._alarm.when():
+            self._arm(loop, self._due[key])
+        try:
+            put()
+            return await answer
+        finally:
+            del self._open[key], self._due[key]
+
+    def answer(self, key: KeyT, value: AnswerT) -> None:
+        """Answer whoever waits, if anybody does."""
+        waiting = self._open.get(key)
+        if waiting is not None and not waiting.done():
+            waiting.set_result(value)
+
+    def refuse(self, key: KeyT, error: SynodError) -> None:
+        """Let the question fail."""
+        waiting = self._open.get(key)
+        if waiting is not None and not waiting.done():
+            waiting.set_exception(error)
+
+    @property
+    def keys(self) -> tuple[KeyT, ...]:
+        """What is waited for."""
+        return tuple(self._open)
+
+    def abandon(self) -> None:
+        """Answer nobody any more: it is too late for all."""
+        for key in self.keys:
+            self.refuse(key, self._late(key))
+        if self._alarm is not None:
+            self._alarm.cancel()
+
+    def _arm(self, loop: asyncio.AbstractEventLoop, due: float) -> None:
+        """Have one alarm for all: most are answered long before, and a timer for each costs."""
+        if self._alarm is not None:
+            self._alarm.cancel()
+        self._alarm = loop.call_at(due, self._ring, loop)
+
+    def _ring(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._alarm, now = None, loop.time()
+        for key in self.keys:
+            if self._due[key] <= now:
+                self.refuse(key, self._late(key))
+        waiting = [self._due[key] for key, answer in self._open.items() if not answer.done()]
+        if waiting:
+            self._arm(loop, min(waiting))
+
+
+class Numbers:
+    """Counts from 1."""
+
+    def __init__(self) -> None:
+        self._last = 0
+        self._unused: list[int] = []
+
+    def take(self) -> int:
+        """Return a number that no entry of the log has."""
+        if self._unused:
+            return self._unused.pop()
+        self._last += 1
+        return self._last
+
+    def give_back(self, number: int) -> None:
+        """Note that the append with a number was refused for certain."""
+        self._unused.append(number)
+
+    def is_forgotten(self, number: int) -> bool:
+        """Whether the log may not know any more if an append with a number took effect."""
+        return number + WINDOW <= self._last
+
+
+class Performer(Protocol):
+    """Carries out what one engine's core asks of the world, and answers with events."""
+
+    def start(self, feed: Callable[[Event], None]) -> None:
+        """Begin; from now on the core is told what happens."""
+
+    def perform(self, effect: Effect) -> None:
+        """Carry out an effect that is not meant for callers, or set it going."""
+
+    async def stop(self) -> None:
+        """Finish what is under way, and end."""
+
+
+class Driver:
+    """One member's end of the log, from start() to stop(); see OrderedLog."""
+
+    def __init__(self, core: LogCore, performer: Performer, *, name: NodeName, boot: str) -> None:
+        """Prepare; ``boot`` is another one at every start, for it tells this life's requests from others."""
+        self._core = core
+        self._performer = performer
+        self._name = name
+        self._boot = boot
+        self._tokens = count(1)
+        self._numbers = Numbers()
+        self._host = Host[Event, Effect](core, self._perform, Tick())
+        self._news: list[Event] = []
+        self._history = History()
+        self._last = BEGINNING
+        self._has_failed = False
+        self._appends = Questions[ReqId, Position](_late_append)
+        self._barriers = Questions[int, Position](_late_barrier)
+        self._changes = Questions[Change, Configuration](_late_change)
+        self._transfers = Questions[NodeName, None](_late_transfer)
+
+    def start(self) -> None:
+        """Take part from now on."""
+        self._performer.start(self._feed)
+        self._host.feed(Tick())
+
+    async def stop(self) -> None:
+        """Take part no more; whoever still waits learns that the outcome is unknown."""
+        self._host.close()
+        for questions in (self._appends, self._barriers, self._changes, self._transfers):
+            questions.abandon()
+        self._history.close()
+        await self._performer.stop()
+
+    # Callers
+
+    async def append(
+        self, payload: bytes, *, req: ReqId | None = None, patience: Usec = PATIENCE
+    ) -> Position:
+        """Put a payload into the log; see OrderedLog."""
+        return await self.append_batch((payload,), req=req, patience=patience)
+
+    async def append_batch(
+        self, payloads: Sequence[bytes], *, req: ReqId | None = None, patience: Usec = PATIENCE
+    ) -> Position:
+        """Put payloads into the log, all or none; see OrderedLog."""
+        self._check_storage()
+        payload = pack(payloads)
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            raise TooLargeError(f"{len(payload)} bytes; an entry has at most {PAYLOAD_BYTES_MAX}")
+        if req is not None:
+            if req.boot == self._boot and self._numbers.is_forgotten(req.seq):
+                raise OutcomeUnknownError("nobody can tell any more whether the payload was committed", req)
+            return await self._append(req, payload, patience)
+        req = ReqId(client=self._name, boot=self._boot, seq=self._numbers.take())
+        try:
+            return await self._append(req, payload, patience)
+        except (NotQuorateError, BusyError):
+            self._numbers.give_back(req.seq)
+            raise
+
+    async def _append(self, req: ReqId, payload: bytes, patience: Usec) -> Position:
+        proposal = Propose(req=req, payload=payload)
+        return await self._appends.ask(req, lambda: self._feed(proposal), patience)
+
+    def stream(self, after: Position = BEGINNING) -> AsyncIterator[StreamEvent]:
+        """Yield everything after a position; see OrderedLog."""
+        return self._history.read(after)
+
+    async def barrier(self, *, patience: Usec = PATIENCE) -> Position:
+        """Wait until everything acknowledged before is delivered here; see OrderedLog."""
+        self._check_storage()
+        event = ReadIndexRequest(token=next(self._tokens))
+        return await self._barriers.ask(event.token, lambda: self._feed(event), patience)
+
+    def snapshot(self, at: Position, state: bytes) -> None:
+        """Replace everything up to and with ``at`` by the state that results from it."""
+        if not 0 < at.index <= self._core.commit_index:
+            raise UsageError(f"nothing was delivered at {at.index} that a snapshot could replace")
+        self._history.begin_with(Install(index=at.index, term=at.epoch, state=state))
+        self._feed(Compact(index=at.index, state=state))
+
+    async def change(
+        self, operation: Operation, node: NodeName, *, patience: Usec = PATIENCE
+    ) -> Configuration:
+        """Change the members by one, on the leader; see OrderedLog."""
+        event = ChangeMembership(operation=operation, node=node)
+        return await self._changes.ask((operation, node), lambda: self._feed(event), patience)
+
+    async def transfer_leadership(self, to: NodeName, *, patience: Usec = PATIENCE) -> None:
+        """Let a certain voter lead, on the leader; see OrderedLog."""
+        await self._transfers.ask(to, lambda: self._feed(TransferLeadership(to=to)), patience)
+
+    @property
+    def members(self) -> Configuration:
+        """Who votes and who listens, as in effect here."""
+        return Configuration(voters=self._core.voters, learners=self._core.learners)
+
+    @property
+    def status(self) -> Status:
+        """How things are."""
+        core = self._core
+        return Status(role=core.role, epoch=core.term, leader=core.leader, is_quorate=core.quorate,
+                      committed=core.commit_index, last=core.last_index)
+
+    def _check_storage(self) -> None:
+        if self._has_failed:
+            raise StorageError(f"the log of '{self._name}' cannot be written any more; its journal says why")
+
+    def _feed(self, event: Event) -> None:
+        """Let the core digest an event together with whatever comes in the same turn of the loop."""
+        if not self._news:
+            asyncio.get_running_loop().call_soon(self._digest)
+        self._news.append(event)
+
+    def _digest(self) -> None:
+        news, self._news = self._news, []
+        self._host.feed(news[0] if len(news) == 1 else Several(events=tuple(news)))
+
+    # What the core says
+
+    def _perform(self, effect: Effect) -> None:
+        match effect:
+            case Committed():
+                self._committed(effect)
+            case ReadReady(token=token, index=index):
+                self._barriers.answer(token, max(self._last, Position(index, 0, self._core.term)))
+            case ReadFailed(token=token):
+                self._barriers.refuse(token, NotQuorateError("no leader has confirmed that it leads"))
+            case ProposalRejected(req=req, reason=reason, definite=definite):
+                error = self._refusal(reason) if definite else OutcomeUnknownError(reason, req)
+                self._appends.refuse(req, error)
+            case QuorumLost() | QuorumRegained():
+                self._history.add(effect)
+            case _:
+                self._perform_rare(effect)
+
+    def _perform_rare(self, effect: Effect) -> None:
+        match effect:
+            case ViewChange(index=index, term=term, voters=voters, learners=learners):
+                self._last = Position(index, 0, term)
+                self._history.add(effect)
+                self._changed(Configuration(voters=voters, learners=learners))
+            case Install(index=index, term=term):
+                self._last = Position(index, 0, term)
+                self._history.begin_with(effect)
+            case RoleChanged(leader=leader):
+                if leader is not None:
+                    self._transfers.answer(leader, None)
+            case ChangeRejected(operation=operation, node=node, reason=reason):
+                self._changes.refuse((operation, node), RefusedError(reason))
+            case TransferRejected(to=to, reason=reason):
+                self._transfers.refuse(to, RefusedError(reason))
+            case StorageFailed():
+                self._has_failed = True
+            case _:
+                self._performer.perform(effect)
+
+    def _committed(self, effect: Committed) -> None:
+        self._last = Position(effect.index, len(unpack(effect.payload)) - 1, effect.term)
+        if not effect.duplicate:
+            self._history.add(effect)
+        self._appends.answer(effect.req, self._last)
+
+    def _refusal(self, reason: str) -> SynodError:
+        if self._core.leader is None or not self._core.quorate:
+            return NotQuorateError(reason)
+        return BusyError(reason)
+
+    def _changed(self, members: Configuration) -> None:
+        """Answer those whose change is in effect; it does not matter who made it."""
+        for operation, node in self._changes.keys:
+            if _is_in_effect(operation, node, members):
+                self._changes.answer((operation, node), members)
+
+
+def _is_in_effect(operation: Operation, node: NodeName, members: Configuration) -> bool:
+    match operation:
+        case Operation.PROMOTE:
+            return node in members.voters
+        case Operation.REMOVE:
+            return node not in members.members
+        case _:
+            return node in members.learners
+
+
+def _late_append(req: ReqId) -> SynodError:
+    return OutcomeUnknownError("nobody said in time whether the payload was committed", req)
+
+
+def _late_barrier(_: int) -> SynodError:
+    return NotQuorateError("no majority has answered in time")
+
+
+def _late_change(change: Change) -> SynodError:
+    return IndefiniteError(f"nobody said in time whether '{change[1]}' was changed: {change[0].value}")
+
+
+def _late_transfer(to: NodeName) -> SynodError:
+    return IndefiniteError(f"'{to}' did not say in time that it leads")

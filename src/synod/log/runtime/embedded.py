@@ -1,0 +1,182 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The embedded engine: Raft, with a write-ahead log of its own and TLS streams between the members.
+
+Who may connect is said by ``set_peers``, not by the log: the certificates' fingerprints are its caller's to
+know. The agent has the same core, writer and streams, but with its own messages among those of the log.
+"""
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from synod.base.codec import MalformedError
+from synod.base.ids import Index, NodeName
+from synod.log.protocol.codec import decode_message, encode_message
+from synod.log.protocol.effects import Effect, Persist, Send
+from synod.log.protocol.events import (
+    Event,
+    PeerDoubted,
+    PeerLost,
+    Persisted,
+    PersistFailed,
+    Receive,
+    SnapshotPersisted,
+)
+from synod.log.protocol.membership import Configuration
+from synod.log.protocol.messages import AppendEntries, Message
+from synod.log.protocol.timing import Timing
+from synod.log.raft.machine import Raft
+from synod.log.runtime.clock import SystemEntropy
+from synod.log.runtime.driver import Driver
+from synod.log.runtime.writer import LogWriter
+from synod.log.wal.frames import Identity
+from synod.net.keys import TlsIdentity
+from synod.net.settings import StreamSettings
+from synod.net.streams import PeerAddress, StreamPool
+
+MESSAGE_KIND: Final = 1
+"""Frame kind of the log's messages, as between agents."""
+
+_logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Peer:
+    """Another member."""
+
+    address: PeerAddress
+    fingerprint: str
+    """Of its certificate."""
+
+
+class RaftPerformer:
+    """Disk and streams of one member."""
+
+    def __init__(
+        self,
+        directory: Path,
+        cluster: str,
+        identity: TlsIdentity,
+        listen: PeerAddress,
+        settings: StreamSettings | None = None,
+    ) -> None:
+        """Read the log; raise StorageError when it is absent, damaged, or somebody else's."""
+        owner = Identity(cluster=cluster, node=identity.node)
+        self._writer = LogWriter(directory, owner, persisted=self._persisted, saved=self._saved,
+                                 failed=self._failed)
+        self.durable: Final = self._writer.durable
+        self.pool: Final = StreamPool(
+            identity, self, self._is_allowed, replace(settings or StreamSettings(), is_doubting=True)
+        )
+        self._listen = listen
+        self._peers: Mapping[NodeName, Peer] = {}
+        self._held: dict[NodeName, Message] = {}
+        self._encoded: tuple[Message | None, bytes] = None, b""
+        self._feed: Callable[[Event], None]
+
+    def set_peers(self, peers: Mapping[NodeName, Peer]) -> None:
+        """Keep streams to exactly these, and let nobody else in."""
+        self._peers = peers
+        self.pool.set_peers({name: peer.address for name, peer in peers.items()})
+
+    def start(self, feed: Callable[[Event], None]) -> None:
+        """Tell the core what happens from now on; raise SynodError when the port is taken."""
+        self._feed = feed
+        self.pool.start(self._listen.host, self._listen.port)
+
+    def perform(self, effect: Effect) -> None:
+        """Write, or send."""
+        match effect:
+            case Persist():
+                self._writer.put(effect)
+            case Send(peer=peer, message=message, can_wait=True):
+                self._hold(peer, message)
+            case Send(peer=peer, message=message):
+                if isinstance(message, AppendEntries):
+                    self._held.pop(peer, None)
+                self._transmit(peer, message)
+
+    def _hold(self, peer: NodeName, message: Message) -> None:
+        """Let callers who have just been answered ask again before the mere news of a commit is sent.
+
+        What they propose takes it along, which halves the messages of a caller that waits each time.
+        """
+        if not self._held:
+            loop = asyncio.get_running_loop()
+            loop.call_soon(loop.call_soon, self._release)  # in one turn they ask, in the next it is digested
+        self._held[peer] = message
+
+    def _release(self) -> None:
+        held, self._held = self._held, {}
+        for peer, message in held.items():
+            self._transmit(peer, message)
+
+    def _transmit(self, peer: NodeName, message: Message) -> None:
+        if message != self._encoded[0]:  # peers that are in step are sent the same, one after the other
+            self._encoded = message, encode_message(message)
+        self.pool.send(peer, MESSAGE_KIND, self._encoded[1])
+
+    async def stop(self) -> None:
+        """Write and send what is queued, then close everything."""
+        await self._writer.close()
+        self._release()
+        await self.pool.stop()
+
+    def _persisted(self, seq: int) -> None:
+        self._feed(Persisted(seq=seq))
+
+    def _saved(self, index: Index) -> None:
+        self._feed(SnapshotPersisted(index=index))
+
+    def _failed(self, seq: int, reason: str) -> None:
+        _logger.error("The log cannot be written, this member votes no more: %s", reason)
+        self._feed(PersistFailed(seq=seq))
+
+    def _is_allowed(self, name: NodeName, fingerprint: str) -> bool:
+        peer = self._peers.get(name)
+        return peer is not None and peer.fingerprint == fingerprint
+
+    # What the pool tells
+
+    def on_connected(self, peer: NodeName) -> None:
+        """Do nothing: the core finds out by what it hears."""
+
+    def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
+        """Pass on what can be read; a newer peer may say more than this program understands."""
+        try:
+            message = decode_message(data)
+        except MalformedError as error:
+            _logger.warning("Message of '%s' not understood, ignoring: %s", peer, error)
+            return
+        if kind == MESSAGE_KIND:
+            self._feed(Receive(peer=peer, message=message))
+
+    def on_doubted(self, peer: NodeName) -> None:
+        """Pass on."""
+        self._feed(PeerDoubted(peer=peer))
+
+    def on_lost(self, peer: NodeName, reason: str) -> None:
+        """Pass on."""
+        _logger.info("Stream to '%s' lost: %s", peer, reason)
+        self._feed(PeerLost(peer=peer))
+
+    def on_refused(self, address: str, reason: str) -> None:
+        """Log who was turned away."""
+        _logger.warning("Turned away %s: %s", address, reason)
+
+
+def open_log(
+    performer: RaftPerformer, founders: tuple[NodeName, ...], timing: Timing | None = None
+) -> Driver:
+    """Return this member's end of the log, still to be started.
+
+    ``founders`` are the first members, the same at every start; nobody on a node that is added later.
+    """
+    name = performer.pool.node
+    core = Raft(name=name, entropy=SystemEntropy(), timing=timing, durable=performer.durable,
+                initial=Configuration.of(voters=founders))
+    return Driver(core, performer, name=name, boot=secrets.token_hex(8))

@@ -1,0 +1,119 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What this member has delivered since the last snapshot, for readers that each go at their own pace.
+
+There is one list for all of them, hence a slow reader costs nothing. One that is overtaken by a snapshot is
+given the snapshot instead of what it has missed.
+"""
+
+import asyncio
+from bisect import bisect_left
+from collections.abc import AsyncIterator, Iterator
+from typing import assert_never
+
+from synod.base.ids import Index
+from synod.log.protocol.effects import Committed, Install, QuorumLost, QuorumRegained, ViewChange
+from synod.log.runtime.batch import unpack
+from synod.log.runtime.ordered import Entry, Event, Position
+
+Row = Committed | ViewChange | QuorumLost | QuorumRegained
+
+
+class History:
+    """The part of the one order that is still known entry by entry."""
+
+    def __init__(self) -> None:
+        self._base: Install | None = None
+        self._rows: list[Row] = []
+        self._indices: list[Index] = []  # of each row; news of the quorum has that of the row before
+        self._dropped = 0  # rows that were there before the first
+        self._quorum: QuorumLost | QuorumRegained = QuorumLost()
+        self._readers: list[asyncio.Future[None]] = []
+        self._is_closed = False
+
+    def add(self, row: Row) -> None:
+        """Add what was delivered next."""
+        match row:
+            case Committed() | ViewChange():
+                self._indices.append(row.index)
+            case QuorumLost() | QuorumRegained():
+                self._quorum = row
+                self._indices.append(self._indices[-1] if self._indices else self._base_index)
+            case _:
+                assert_never(row)
+        self._rows.append(row)
+        self._wake()
+
+    def begin_with(self, base: Install) -> None:
+        """Let a snapshot take the place of everything up to its index."""
+        count = bisect_left(self._indices, base.index + 1)
+        del self._rows[:count]
+        del self._indices[:count]
+        self._dropped += count
+        self._base = base
+        self._wake()
+
+    def close(self) -> None:
+        """End all readers once they have read what there is."""
+        self._is_closed = True
+        self._wake()
+
+    @property
+    def _base_index(self) -> Index:
+        return self._base.index if self._base is not None else Index(0)
+
+    async def read(self, after: Position) -> AsyncIterator[Event]:
+        """Yield what comes after a position, until the end."""
+        while True:
+            if self._base is not None and self._lacks_base(after):
+                after = Position(self._base.index, 0, self._base.term)
+                yield self._base
+            yield self._quorum
+            news = self._end
+            number = self._dropped + bisect_left(self._indices, after.index)
+            while not self._is_overtaken(after, number):
+                if number == self._end:
+                    if self._is_closed:
+                        return
+                    await self._more()
+                    continue
+                row = self._rows[number - self._dropped]
+                number += 1
+                if isinstance(row, QuorumLost | QuorumRegained):
+                    if number > news:  # else this reader has begun with how it came out
+                        yield row
+                    continue
+                for position, event in _events(row):
+                    if position > after:
+                        after = position
+                        yield event
+
+    def _is_overtaken(self, after: Position, number: int) -> bool:
+        """Whether a snapshot took the place of the next row, or came instead of rows not seen here."""
+        return number < self._dropped or self._lacks_base(after)
+
+    def _lacks_base(self, after: Position) -> bool:
+        return self._base is not None and after.index < self._base.index
+
+    @property
+    def _end(self) -> int:
+        return self._dropped + len(self._rows)
+
+    async def _more(self) -> None:
+        reader: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._readers.append(reader)
+        await reader
+
+    def _wake(self) -> None:
+        readers, self._readers = self._readers, []
+        for reader in readers:
+            if not reader.done():
+                reader.set_result(None)
+
+
+def _events(row: Committed | ViewChange) -> Iterator[tuple[Position, Event]]:
+    if isinstance(row, ViewChange):
+        yield Position(row.index, 0, row.term), row
+        return
+    for slot, payload in enumerate(unpack(row.payload)):
+        position = Position(row.index, slot, row.term)
+        yield position, Entry(position=position, req=row.req, payload=payload)

@@ -1,0 +1,186 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Look at a log without touching it: for synodctl and for people who have to understand a failure.
+
+Reads without the lock, so it works beside a running agent; then the last write may look torn, being under
+way. The snapshot is read after the log: it may only be newer then, as after a crash between the two.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO
+
+from synod.base.codec import MalformedError
+from synod.base.errors import NoSuchObjectError, NotPermittedError, StorageError
+from synod.base.ids import Index
+from synod.log.protocol.delivery import Delivery
+from synod.log.protocol.effects import Committed, Persist
+from synod.log.protocol.entries import Entry, HardState
+from synod.log.protocol.snapshot import Snapshot
+from synod.log.wal import snapshots
+from synod.log.wal.frames import Identity
+from synod.log.wal.replay import begin, read_log, unusable
+from synod.log.wal.times import entry_at
+from synod.model.commands import Command, decode_command
+from synod.model.snapshot import decode_state
+from synod.model.state import ClusterState
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Summary:
+    """A log at a glance."""
+
+    identity: Identity
+    hard_state: HardState
+    frames: int
+    base: Index
+    """The entry after which the log begins."""
+
+    entries: int
+    last: Entry | None
+    bytes: int
+    """Length of everything that is whole."""
+
+    torn_bytes: int
+    snapshot: Snapshot | None
+    """What the log follows; if it ends later than at ``base``, the log is about to begin anew after it."""
+
+    state: ClusterState | None
+    """What the snapshot holds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fact:
+    """One thing that is in a log."""
+
+    text: str
+    """For people; indented by what it belongs to."""
+
+    data: Mapping[str, object]
+    """For programs."""
+
+
+def check(path: Path) -> Summary:
+    """Read a log and its snapshot to their ends.
+
+    Raises StorageError, which names the offset, if the log is damaged, and if the two do not fit together.
+    """
+    with _opened(path) as stream:
+        replay = read_log(path, stream)
+    stored = replay.stored
+    snapshot = snapshots.followed(path, replay.identity, stored.base)
+    return Summary(identity=replay.identity, hard_state=stored.hard_state, frames=replay.frames,
+                   base=stored.base[0], entries=len(stored.entries),
+                   last=stored.entries[-1] if stored.entries else None,
+                   bytes=replay.end, torn_bytes=replay.torn_bytes,
+                   snapshot=snapshot, state=_state(path, snapshot) if snapshot is not None else None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Past:
+    """What a log had come to."""
+
+    entry: Index
+    """The last one that counts."""
+
+    state: ClusterState
+
+
+def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
+    """Return the state after one entry, or at a time (a float, in seconds since 1970).
+
+    ``agreed`` is the entry up to which the cluster has agreed by now, 0 if nobody can be asked: the log
+    itself learns that late.
+    Raises StorageError as check() does, and NoSuchObjectError for what is not kept, or not agreed upon.
+    """
+    with _opened(path) as stream:
+        replay = read_log(path, stream)
+    stored = replay.stored
+    snapshot = snapshots.followed(path, replay.identity, stored.base)
+    first = snapshot.index if snapshot is not None else Index(0)
+    last = max(first, min(Index(max(stored.hard_state.commit, agreed)), stored.last_index))
+    until = entry_at(path, when, stored.last_index) if isinstance(when, float) else when
+    if isinstance(when, float) and agreed:
+        until = min(until, last)  # what the cluster has not agreed on by now it had not then
+    if not first <= until <= last:
+        raise NoSuchObjectError(f"the log here tells what was after entries {first} to {last}, not {until}")
+    state, delivery = ClusterState() if snapshot is None else _state(path, snapshot), Delivery(snapshot)
+    for entry in stored.entries:
+        effect = delivery.deliver(entry) if first < entry.index <= until else None
+        if isinstance(effect, Committed) and not effect.duplicate:
+            state.apply(_command(path, effect), effect.index)
+    return Past(entry=until, state=state)
+
+
+def _command(log: Path, entry: Committed) -> Command:
+    try:
+        return decode_command(entry.payload)
+    except MalformedError as error:
+        text = f"entry {entry.index} in '{log}' cannot be read: {error}; was a newer Synod here?"
+        raise StorageError(text) from error
+
+
+def dump(path: Path) -> Iterator[Fact]:
+    """Yield what a log holds, in its order; raise StorageError where it is damaged."""
+    with _opened(path) as stream:
+        replay, frames = begin(path, stream)
+        owner, base = replay.identity, replay.stored.base[0]
+        yield Fact(f"log of node '{owner.node}' of cluster '{owner.cluster}' after entry {base}",
+                   {"node": owner.node, "cluster": owner.cluster, "after": base})
+        offset = replay.end
+        for frame in frames:
+            yield Fact(f"frame {frame.number} at {offset}", {"frame": frame.number, "offset": offset})
+            for write in frame.writes:
+                yield from _describe(write)
+            offset = replay.end
+        if replay.torn_bytes:
+            yield Fact(f"{replay.torn_bytes} bytes of an incomplete write at {replay.end}",
+                       {"torn_bytes": replay.torn_bytes, "offset": replay.end})
+
+
+def _describe(write: Persist) -> Iterator[Fact]:
+    if write.hard_state is not None:
+        hard = write.hard_state
+        yield Fact(f"  term {hard.term}, vote {hard.vote or '-'}, committed {hard.commit}, "
+                   f"committed elsewhere {hard.horizon}",
+                   {"term": hard.term, "vote": hard.vote, "committed": hard.commit, "horizon": hard.horizon})
+    if write.truncate_from is not None:
+        yield Fact(f"  cut from {write.truncate_from}", {"cut_from": write.truncate_from})
+    for entry in write.entries:
+        text, data = _content(entry)
+        yield Fact(f"  entry {entry.index} of term {entry.term}: {text}",
+                   {"entry": entry.index, "term": entry.term, **data})
+
+
+def _content(entry: Entry) -> tuple[str, Mapping[str, object]]:
+    members, req = entry.configuration, entry.req
+    if members is not None:
+        return (f"voters {' '.join(members.voters) or '-'}, learners {' '.join(members.learners) or '-'}",
+                {"voters": members.voters, "learners": members.learners})
+    text, data = f"{len(entry.payload)} bytes", dict[str, object](bytes=len(entry.payload))
+    if req is not None:
+        text += f" from {req.client} ({req.boot}, {req.seq})"
+        data |= {"client": req.client, "boot": req.boot, "seq": req.seq}
+    try:
+        command = str(decode_command(entry.payload)) if entry.payload else ""
+    except MalformedError:
+        command = ""  # of a newer program, or of another host than an agent
+    return f"{text}: {command}" if command else text, data | {"command": command}
+
+
+def _state(log: Path, snapshot: Snapshot) -> ClusterState:
+    try:
+        return decode_state(snapshot.state)
+    except MalformedError as error:
+        raise unusable(snapshots.snapshot_of(log), error) from error
+
+
+def _opened(path: Path) -> BinaryIO:
+    try:
+        if not path.is_file() and path.exists():
+            raise StorageError(f"'{path}' is no regular file, and so no log")
+        return path.open("rb")
+    except PermissionError:
+        raise NotPermittedError(f"access to '{path}' is denied; try: sudo synodctl ...") from None
+    except OSError as error:
+        raise StorageError(f"opening '{path}' failed: {error.strerror}") from error

@@ -1,0 +1,136 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Room: what an instance takes of a node (Uses=), and over what instances are spread (Spread=).
+
+Decides how much a node has, and who belongs to a set; refuses to know where anything is. Source:
+synod-unit(5), "Placement".
+
+Company: a unit that another one would rather be with (PreferWith=), or apart from (PreferApart=).
+
+Decides how much that may count: less than what must be, for which there are other keys. Source:
+synod-unit(5), "Placement".
+
+Which instances of a unit count for another one, and how many it takes: ``zone=a/db.service+2``.
+
+Decides nothing about where they run. Source: synod-unit(5), "Instances and nodes".
+"""
+
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Final
+
+from synod.base.ids import UnitName, is_unit_name
+from synod.model.attributes import INFINITY, NAME, Condition, Operator, is_attribute_name, is_number
+
+AMOUNT_MAX: Final = 10**15
+"""The largest amount: more than a thousand terabytes in bytes."""
+MOST_MAX: Final = 1024
+"""As many instances as a unit may have."""
+COUNT_MAX: Final = 1024
+"""As many as a unit may have."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Use:
+    """How much one instance takes of what a node's attribute says it has.
+
+    Raises:
+        ValueError: the name is none, or the amount is not within 1..10^15.
+    """
+
+    attribute: str
+    amount: int
+
+    def __post_init__(self) -> None:
+        _check(self.attribute)
+        if not 1 <= self.amount <= AMOUNT_MAX:
+            raise ValueError(f"an amount from 1 to {AMOUNT_MAX} is needed")
+
+    def __str__(self) -> str:
+        """Write it as Uses= does."""
+        return f"{self.attribute}:{self.amount}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Spread:
+    """The attribute over whose values a set is spread, and how many of it may have the same; 0: evenly.
+
+    Raises:
+        ValueError: the name is none, or the number is not within 0..1024.
+    """
+
+    attribute: str
+    most: int = 0
+
+    def __post_init__(self) -> None:
+        _check(self.attribute)
+        if not 0 <= self.most <= MOST_MAX:
+            raise ValueError(f"a number of instances from 1 to {MOST_MAX} is needed")
+
+    def __str__(self) -> str:
+        """Write it as Spread= does."""
+        return f"{self.attribute}:{self.most}" if self.most else self.attribute
+
+
+def capacity(value: str | None) -> int:
+    """Return how much a node has, by its attribute: nothing without one, or with one that is no number."""
+    return max(int(Decimal(value)), 0) if value is not None and is_number(value) else 0
+
+
+def set_of(unit: UnitName) -> str:
+    """Name the set that a unit belongs to: its template, or itself."""
+    stem, _, suffix = unit.rpartition(".")
+    prefix, at, _ = stem.partition("@")
+    return f"{prefix}{at}.{suffix}"
+
+
+def _check(attribute: str) -> None:
+    if not is_attribute_name(attribute):
+        raise ValueError(f"'{attribute[:80]}' is not the name of an attribute")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Company:
+    """A unit, and the points that the nodes on which it is have more, or less.
+
+    Raises:
+        ValueError: the score is not within 1..999999.
+    """
+
+    unit: UnitName
+    score: int
+
+    def __post_init__(self) -> None:
+        if not 0 < self.score < INFINITY:
+            raise ValueError(f"the score {self.score} is not within 1..{INFINITY - 1}")
+
+    def __str__(self) -> str:
+        """Write it as PreferWith= does."""
+        return f"{self.unit}:{self.score}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Share:
+    """What a unit means by another one: at least ``count`` instances, on nodes for which ``where`` holds.
+
+    Raises:
+        ValueError: the name is none, or the number is not within 1..1024.
+    """
+
+    unit: UnitName
+    count: int = 1
+    where: tuple[Condition, ...] = ()
+
+    def __post_init__(self) -> None:
+        if not is_unit_name(self.unit):
+            raise ValueError(f"'{self.unit}' is not a unit name")
+        if not 1 <= self.count <= COUNT_MAX:
+            raise ValueError(f"a number of instances from 1 to {COUNT_MAX} is needed")
+
+    def __str__(self) -> str:
+        """Write it as an annotation does."""
+        conditions = (
+            one.value if (one.attribute, one.operator) == (NAME, Operator.EQUAL) else str(one)
+            for one in self.where
+        )
+        count = f"+{self.count}" if self.count > 1 else ""
+        return "/".join((*conditions, f"{self.unit}{count}"))

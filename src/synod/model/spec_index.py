@@ -1,0 +1,170 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Specs kept once however many nodes report them, and their edges indexed from the provider's side.
+
+Which annotations go into the log together, when a node has many to report.
+
+All nodes stand still while they apply an entry, 0.1 s for 1,000 annotations, and leases are not renewed. But
+a wish may come between two entries: so a unit is never reported before what its start has to reckon with.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.model.spec import COMPANY, UNIT_LISTS, UnitSpec, digest
+
+PIECE_UNITS: Final = 100
+"""A piece is full with so many, and with what these are tied to."""
+_ONE_WAY: Final = (
+    "after", "after_any", "requires", "requires_any", "requisite", "wants", "binds_to", "part_of",
+)  # fmt: skip
+"""Lists that mean nothing for the start of those that they name."""
+
+
+@dataclass(slots=True)
+class SpecBook:
+    """Specs by digest."""
+
+    by_digest: dict[str, UnitSpec] = field(default_factory=dict)
+
+    def add(self, spec: UnitSpec) -> str:
+        """Keep a spec and return its digest."""
+        text = digest(spec)
+        self.by_digest.setdefault(text, spec)
+        return text
+
+    def get(self, text: str) -> UnitSpec:
+        """Return the spec of a digest that add() returned."""
+        return self.by_digest[text]
+
+    def forget(self, text: str) -> None:
+        """Drop a spec that no node reports any more; its digest names its unit, so only that one used it."""
+        self.by_digest.pop(text, None)
+
+    def is_same(self, text: str, spec: UnitSpec) -> bool:
+        """Return whether a digest is that of a spec, without computing one.
+
+        Of two that are equal the caller's is kept: it will ask again, and forty fields take long to compare.
+        """
+        known = self.by_digest.get(text)
+        if known is not spec and known == spec:
+            known = self.by_digest[text] = spec
+        return known is spec
+
+
+@dataclass(slots=True)
+class Edges:
+    """For each unit, who depends on it: the adopted specs read backwards, in order of adoption.
+
+    Values count how many specs say the same: After= on one side and Before= on the other are one edge said
+    twice.
+    """
+
+    needed_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that Requires=, BindsTo=, Requisite= or RequiresAny= the key."""
+    named_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that Requires=, BindsTo=, Wants=, Upholds= or RequiresAny= the key: they have a mirror of it."""
+    bound_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that go down when the key is not up any more, whatever the reason: their BindsTo= or
+    StopPropagatedFrom=, and its own PropagatesStopTo=.
+    """
+    bound_to: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """The same from the other side."""
+    stopped_with: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that go down when the key is stopped, and could run without it: their PartOf= or
+    StopPropagatedFrom=, and its own PropagatesStopTo=.
+    """
+    conflicts: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that never run together with the key, whoever of the two says so."""
+    upheld_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that Upholds= the key."""
+    reloaded_with: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that are reloaded with the key."""
+    after: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that the key comes after: its own After= and the Before= of others."""
+    before: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that come after the key."""
+    after_any: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that come after the key or after another one, whichever is first."""
+    serialized: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that must not start while the key does, whoever of the two says so."""
+    followed_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that ColocateWith= the key."""
+    shunned_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that SeparateFrom= the key."""
+    judged_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    """Units that PreferWith= or PreferApart= the key."""
+
+    def replace(self, old: UnitSpec | None, new: UnitSpec | None) -> None:
+        """Exchange one unit's edges."""
+        if old is not None:
+            for index, key, value in self._entries(old):
+                index[key][value] -= 1
+                if not index[key][value]:
+                    del index[key][value]
+                if not index[key]:
+                    del index[key]
+        if new is not None:
+            for index, key, value in self._entries(new):
+                named = index.setdefault(key, {})
+                named[value] = named.get(value, 0) + 1
+
+    def _entries(
+        self, spec: UnitSpec
+    ) -> list[tuple[dict[UnitName, dict[UnitName, int]], UnitName, UnitName]]:
+        entries = [(self.needed_by, name, spec.unit) for name in (*spec.needed, *spec.requires_any)]
+        entries += [(self.after_any, name, spec.unit) for name in spec.after_any]
+        entries += [(self.named_by, name, spec.unit) for name in spec.pulled_in]
+        entries += [(self.upheld_by, name, spec.unit) for name in spec.upholds]
+        entries += [(self.stopped_with, name, spec.unit) for name in spec.part_of]
+        with_it = [(name, spec.unit) for name in spec.stop_propagated_from]
+        with_it += [(spec.unit, name) for name in spec.propagates_stop_to]
+        entries += [(self.stopped_with, *pair) for pair in with_it]
+        for provider, unit in (*with_it, *((name, spec.unit) for name in spec.binds_to)):
+            entries += [(self.bound_by, provider, unit), (self.bound_to, unit, provider)]
+        for index, names in ((self.conflicts, spec.conflicts), (self.serialized, spec.serialize)):
+            for name in names:
+                entries += [(index, name, spec.unit), (index, spec.unit, name)]
+        entries += [(self.reloaded_with, name, spec.unit) for name in spec.reload_propagated_from]
+        entries += [(self.reloaded_with, spec.unit, name) for name in spec.propagates_reload_to]
+        entries += [(self.followed_by, name, spec.unit) for name in spec.colocate_with]
+        entries += [(self.shunned_by, name, spec.unit) for name in spec.separate_from]
+        entries += [(self.judged_by, one.unit, spec.unit) for one in (*spec.prefer_with, *spec.prefer_apart)]
+        for name in spec.after:
+            entries += [(self.after, spec.unit, name), (self.before, name, spec.unit)]
+        for name in spec.before:
+            entries += [(self.after, name, spec.unit), (self.before, spec.unit, name)]
+        return entries
+
+
+def first_piece(
+    news: Sequence[UnitName], specs: Mapping[UnitName, UnitSpec], size: int = PIECE_UNITS
+) -> list[UnitName]:
+    """Return those of ``news`` that are reported next, in their order; ``specs`` are all of the node."""
+    if len(news) <= size:
+        return list(news)
+    ties, left, reached = _ties(specs), set(news), set[UnitName]()
+    for unit in news:
+        stack = [unit]
+        while stack:
+            if (name := stack.pop()) not in reached:
+                reached.add(name)
+                left.discard(name)
+                stack += ties.get(name, ())
+        if len(news) - len(left) >= size:
+            break
+    return [unit for unit in news if unit in reached]
+
+
+def _ties(specs: Mapping[UnitName, UnitSpec]) -> dict[UnitName, list[UnitName]]:
+    """Return for each unit those that must not come after it."""
+    ties: dict[UnitName, list[UnitName]] = {}
+    for unit, spec in specs.items():
+        named = [(key, name) for key in UNIT_LISTS for name in getattr(spec, key)]
+        named += [(key, one.unit) for key in COMPANY for one in getattr(spec, key)]
+        for key, name in named:
+            ties.setdefault(unit, []).append(name)
+            if key not in _ONE_WAY:
+                ties.setdefault(name, []).append(unit)
+    return ties

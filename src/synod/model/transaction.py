@@ -1,0 +1,498 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What one entry makes of what is wanted: the dependencies of systemd.unit(5) that the log decides.
+
+Law 1: a start wants, and a stop stops, what such a job of PID 1 would reach: one word, said of them all.
+Law 2: what goes down with another unit stays wanted. Where it could run without that one, or has run on
+       after its end, it is *held*, until one of the two is started (safety rule 6.4).
+Law 3: what follows from an end comes to an end itself. A circle of OnFailure= and OnSuccess= is followed
+       CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
+
+What a stop reaches, as far as the log can tell, and whether what it holds is still held.
+
+A unit that needs one of several (RequiresAny=) is reached only from the last of them.
+"""
+
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.model.commands import Desired, Ending
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+from synod.model.spec_index import Edges
+from synod.model.unit_state import UP_STATES
+
+Rows = Mapping[UnitName, Row]
+CIRCLES_MAX: Final = 5
+"""How often the end of a unit may lead to its own start; StartLimitBurst= has the same default."""
+
+
+def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
+    """Name a unit with which this one went down, and is to come back; ``but`` are items of Row.held."""
+    row = rows.get(unit)
+    if row is None or not row.held:
+        return None
+    causes = (item for item in row.held.items() if item not in but)
+    return next((name for name, revision in causes if _is_still_down(rows[name], revision)), None)
+
+
+def _is_still_down(row: Row, revision: int) -> bool:
+    """Whether nobody has started a unit again; what runs everywhere may be started without a word here.
+
+    A later word need not be a start: there are moves, second stops, and tickets that are taken away.
+    """
+    is_free = row.spec is not None and not row.spec.is_exclusive
+    has_failed = row.failure is not None and not row.is_done
+    stays_down = row.desired is Desired.STOPPED or has_failed or (is_free and bool(row.lacks))
+    return (row.revision == revision or stays_down) and not (is_free and row.is_seen_up)
+
+
+def may_run(row: Row) -> bool:
+    """Whether a stop goes on by way of a unit: PID 1 drops the job of one that is down, and what follows.
+
+    An instance of what runs everywhere that the log does not know to be up holds its companions by itself,
+    with the news of its stop.
+    """
+    return row.is_wanted if row.spec is not None and row.spec.is_exclusive else row.is_seen_alive
+
+
+def fall(
+    rows: Rows, edges: Edges, units: Iterable[UnitName], passes: Callable[[Row], bool], *,
+    is_choosy: bool = True,
+) -> Iterator[Row]:  # fmt: skip
+    """Yield units, and what goes down with them at any remove and ``passes``.
+
+    Unless ``is_choosy``, also what has another provider left.
+    """
+    queue = list(units)
+    seen = dict.fromkeys(queue)
+    for current in queue:
+        row, companions = rows[current], edges.stopped_with.get(current, {})
+        yield row
+        for name in (*companions, *edges.needed_by.get(current, ())):
+            if name in seen or name not in rows or not passes(rows[name]):
+                continue
+            if not is_choosy or name in companions or is_left_without(rows, rows[name], row, seen):
+                seen[name] = None
+                queue.append(name)
+
+
+def spared(rows: Rows, edges: Edges, units: Iterable[UnitName]) -> list[tuple[Row, list[UnitName]]]:
+    """List what stands on units by way of a choice, with the stops that hold it and do not reach it now."""
+    above = fall(rows, edges, units, lambda _: True, is_choosy=False)
+    choosers = [row.unit for row in above if row.spec is not None and row.spec.requires_any]
+    held = [row for row in fall(rows, edges, choosers, lambda _: True, is_choosy=False) if row.held]
+    causes = dict.fromkeys(name for row in held for name in row.held if name in rows)
+    reached = {name: {row.unit for row in fall(rows, edges, [name], lambda _: True)} for name in causes}
+    return [(row, [name for name in row.held if row.unit not in reached.get(name, ())]) for row in held]
+
+
+def is_left_without(rows: Rows, user: Row, provider: Row, going: Container[UnitName] = ()) -> bool:
+    """Whether a unit cannot do without a provider that it names, when others are ``going`` as well.
+
+    The barrier of a provider that is up spares it only for another one that is. Of one that is down the unit
+    has made no use, and so it runs on for any other that is to come back.
+    """
+    if user.spec is None or provider.unit in user.spec.needed:
+        return True
+    names = (name for name in user.spec.requires_any if name != provider.unit and name not in going)
+    others = (rows[name] for name in names if name in rows and not _is_cut(rows, name))
+    is_patient = not provider.is_seen_up
+    return not any(row.is_seen_up or (is_patient and row.is_due and not row.is_left_down) for row in others)
+
+
+def _is_cut(rows: Rows, unit: UnitName) -> bool:
+    """Whether a stop has reached a unit, though it may be up yet; each unit below it is looked at once."""
+    queue, users, stopped = [unit], {unit: list[UnitSpec]()}, list[UnitName]()
+    for current in queue:
+        row = rows.get(current)
+        if row is None or row.spec is None or _runs_on(row, row.spec):
+            continue
+        if row.desired is Desired.STOPPED or holder(rows, current) is not None:
+            stopped.append(current)
+            continue
+        for name in (*row.spec.needed, *row.spec.requires_any):
+            if name not in users:
+                queue.append(name)
+            users.setdefault(name, []).append(row.spec)
+    cut = set(stopped)
+    for current in stopped:
+        for spec in users[current]:
+            if spec.unit not in cut and (current in spec.needed or cut.issuperset(spec.requires_any)):
+                cut.add(spec.unit)
+                stopped.append(spec.unit)
+    return unit in cut
+
+
+def _runs_on(row: Row, spec: UnitSpec) -> bool:
+    """Whether an instance is up that no stop has found: it may have been started after one."""
+    up = (node for node, seen in row.observed.items() if seen in UP_STATES)
+    return not spec.is_exclusive and any(node not in row.stopping for node in up)
+
+
+def pulled_in(rows: Rows, unit: UnitName) -> list[UnitName]:
+    """List the unit and all that its start starts, as a start job of PID 1 would."""
+    found: dict[UnitName, None] = {unit: None}
+    queue = [unit]
+    for current in queue:
+        spec = rows[current].spec
+        for name in spec.pulled_in if spec is not None else ():
+            if name in rows and rows[name].spec is not None and name not in found:
+                found[name] = None
+                queue.append(name)
+    return list(found)
+
+
+def is_stopped_since(rows: Rows, unit: UnitName, entry: int) -> bool:
+    """Whether a start of the unit would undo a stop that came after an entry of the log."""
+    reached = (rows[name] for name in pulled_in(rows, unit))
+    return any(row.desired is Desired.STOPPED and row.revision > entry for row in reached)
+
+
+def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
+    """Whether a unit that names this one as a provider runs, or is to; what is left alone is needed."""
+    if rows[unit].is_left_alone:
+        return True
+    users = {**edges.named_by.get(unit, {}), **edges.needed_by.get(unit, {})}
+    known = [rows[name] for name in users if name in rows]
+    return any(row.is_wanted or row.grants or row.found or row.is_seen_alive for row in known)
+
+
+class Wishes:
+    """The wishes of one entry; ``touched`` lists the units that they reached."""
+
+    def __init__(self, rows: Rows, edges: Edges, index: int) -> None:
+        self._rows = rows
+        self._edges = edges
+        self._index = index
+        self._causes: tuple[UnitName, ...] = ()
+        self._loose: dict[UnitName, None] = {}
+        """Units that may not be needed any more, or that may be upheld."""
+        self.touched: dict[UnitName, None] = {}
+
+    # Words
+
+    def start(self, unit: UnitName, *, is_patient: bool = False) -> str:
+        """Want a unit and what its start starts; return why not, when it cannot start as things are.
+
+        With ``is_patient`` what has to run already may be asked for a moment later, as at boot.
+        """
+        units, refusal = self._agree(unit, is_patient=is_patient)
+        for name in units:
+            row = self._rows[name]
+            row.has_been_up = row.has_been_up and row.is_wanted and bool(row.grants)
+            row.desired, row.revision, row.failure = Desired.STARTED, self._index, None
+            row.setbacks, row.kept, row.held, row.causes = {}, None, {}, self._causes
+            row.awaited = None
+            if row.spec is not None and not row.spec.is_exclusive:
+                row.forget_ends()
+            self.touched[name] = None
+        self.let_go(units)
+        self.make_way(units)
+        return refusal
+
+    def let_go(self, units: Collection[UnitName]) -> None:
+        """Hold nothing any more that went down with units: their next end may be of another kind."""
+        for row in fall(self._rows, self._edges, units, lambda _: True, is_choosy=False):
+            if any(other in units for other in row.stopping.values()):
+                row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
+                self.touched[row.unit] = None
+            self._release(row, [other for other in row.held if other in units])
+        self._spare(units)
+
+    def _spare(self, units: Iterable[UnitName]) -> None:
+        """Hold nothing any more for the want of a provider if it will have one by these units."""
+        for row, causes in spared(self._rows, self._edges, units):
+            self._release(row, causes)
+
+    def _release(self, row: Row, causes: list[UnitName]) -> None:
+        if causes:
+            row.held = {other: revision for other, revision in row.held.items() if other not in causes}
+            self.touched[row.unit] = None
+            self._uphold_anew(row)
+
+    def make_way(self, units: Iterable[UnitName]) -> None:
+        """Stop what conflicts with units that are to start."""
+        for rival in [rival for name in units for rival in self._rivals(name)]:
+            self.stop(rival)
+
+    def say_stop(self, unit: UnitName, *, is_called_off: bool) -> None:
+        """Stop a unit on somebody's word: PID 1 carries out that job even if the unit is down.
+
+        What requires one that has ended, or has yet to be recovered, has run on. No barrier will stop that
+        now, so it is held; and anew by a second stop, for its node may not have heard of the first.
+        """
+        row = self._rows[unit]
+        left = [one.unit for one in self._needing(row) if row.has_ended or unit in one.held]
+        self.stop(unit, is_called_off=is_called_off)
+        if not is_called_off:
+            self._hold((*left, *self._outliving(row)), row)
+
+    def stop(self, unit: UnitName, *, is_called_off: bool = False) -> None:
+        """Want a unit down, and hold what goes down with it, unless only a start is called off."""
+        row = self._rows[unit]
+        row.desired, row.revision, row.failure, row.pin = Desired.STOPPED, self._index, None, None
+        row.has_been_up, row.setbacks, row.kept, row.held, row.awaited = False, {}, None, {}, None
+        self.touched[unit] = None
+        if not is_called_off:
+            self.stopped_along(row)
+            self._note_stopping(row)
+        self._loosen(row)
+
+    # What happened
+
+    def came_up(self, row: Row) -> None:
+        """Draw the conclusions from the first instance of what runs everywhere, which needs no word."""
+        self.let_go([row.unit])
+        self._uphold_anew(row)
+        self.settle()
+
+    def serves(self, row: Row) -> None:
+        """Draw the conclusions from a unit that is up, for what needs one of several."""
+        users = (self._rows[name].spec for name in self._edges.needed_by.get(row.unit, ()))
+        self._spare([spec.unit for spec in users if spec is not None and row.unit in spec.requires_any])
+        self.settle()
+
+    def went_down(self, row: Row, *, has_failed: bool) -> None:
+        """Start what a unit's end asks for, also when the unit is started again."""
+        if row.spec is not None:
+            self._summon(row, row.spec.on_failure if has_failed else row.spec.on_success)
+
+    def ended(self, row: Row, ending: Ending, *, has_run: bool, is_unclean: bool) -> None:
+        """Draw the conclusions from the end of an instance, which has no grant any more."""
+        if (has_run or is_unclean) and (ending is not Ending.STOPPED or row.desired is Desired.STOPPED):
+            self.went_down(row, has_failed=ending is Ending.FAILED or is_unclean)
+        if row.failure is not None and ending is Ending.FAILED and row.ends_when_failed:
+            failure = row.failure
+            self.stop(row.unit)
+            row.failure = failure
+        if row.grants or row.spec is None:
+            return
+        self._loosen(row)
+        if row.failure is not None:
+            self.took_along(row, was_up=row.has_been_up)
+
+    def vanished(self, row: Row) -> None:
+        """Draw the conclusions from a stop, if its unit has crashed or gone with its node instead."""
+        if row.unit in row.take_stopped():
+            self._hold(self._outliving(row), row)
+        if row.desired is Desired.STOPPED and not row.grants:
+            self._loosen(row)
+
+    def stopped_along(self, row: Row) -> None:
+        """Hold what goes down with a unit that is stopped."""
+        self._hold(self._companions([row.unit], may_run), row)
+
+    def took_along(self, row: Row, *, was_up: bool) -> None:
+        """Hold what goes down with a unit that has failed, and that nobody but an administrator starts.
+
+        A failure is no job: unlike a stop it does not reach what still waits for its start.
+        """
+        first, running = list[UnitName](), list[UnitName]()
+        for name in self._edges.bound_by.get(row.unit, ()):
+            other = self._rows.get(name, Row(unit=name))
+            is_exclusive = other.spec is not None and other.spec.is_exclusive
+            # That a unit is up the log hears late: beside a provider that was up, it may be.
+            if is_exclusive and not (other.is_wanted and (other.has_been_up or was_up)):
+                continue
+            if name in self._edges.stopped_with.get(row.unit, {}):
+                first.append(name)
+            if may_run(other):
+                running.append(name)
+        self._hold((*first, *self._companions(running, may_run)), row)
+
+    def settle(self) -> None:
+        """Stop what nobody needs any more, and start what is upheld."""
+        while self._loose:
+            unit = next(iter(self._loose))
+            del self._loose[unit]
+            row = self._rows.get(unit)
+            if row is None or row.spec is None:
+                continue
+            is_idle = row.spec.stops_when_unneeded and not is_needed(self._rows, self._edges, unit)
+            if row.is_wanted and is_idle:
+                self.stop(unit)
+            elif not row.is_wanted and not row.grants and row.failure is None and self.is_upheld(unit):
+                self.start(unit)
+
+    def is_upheld(self, unit: UnitName) -> bool:
+        """Whether a unit that runs, or is to, has Upholds= of this one, and nobody wanted is against it."""
+        upholders = self._edges.upheld_by.get(unit, ())
+        if self._rows[unit].is_left_alone or not any(map(self._is_under_way, upholders)):
+            return False
+        rivals = (name for other in self._reach(unit, {}) for name in self._rivals(other))
+        return all(self._rows[name].desired is Desired.STOPPED for name in rivals)
+
+    # What a start reaches
+
+    def leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
+        """Whether a start goes on without a unit that it names, for a conflict; this changes nothing."""
+        conflicts, rows = self._edges.conflicts, self._rows
+        if not conflicts or unit not in rows or provider not in rows:
+            return False
+        if not any(name in conflicts for name in pulled_in(rows, provider)):
+            return False
+        # Whether a Requisite= runs, of this unit or of its rival, the log may not have heard yet.
+        starts = (self._agree(unit, is_patient=is_patient)[0] for is_patient in (True, False))
+        return all(found and provider not in found for found in starts)
+
+    def _agree(self, unit: UnitName, *, is_patient: bool) -> tuple[dict[UnitName, None], str]:
+        """Return what a start reaches, without what cannot start with it; or nothing, and why."""
+        ruled_out: dict[UnitName, str] = {}
+        while True:
+            found = self._reach(unit, ruled_out)
+            name, reason = self._first_obstacle(found, ruled_out, is_patient=is_patient)
+            if not reason:
+                return found, ""
+            if name == unit:
+                return {}, reason
+            ruled_out[name] = reason
+
+    def _reach(
+        self, unit: UnitName, ruled_out: dict[UnitName, str], *, is_strict: bool = False
+    ) -> dict[UnitName, None]:
+        """List a unit and what its start starts: first what it cannot do without, or that alone."""
+        found: dict[UnitName, None] = {unit: None}
+        for is_firm in (True,) if is_strict else (True, False):
+            queue = list(found)
+            for current in queue:
+                spec = self._rows[current].spec
+                if spec is None:
+                    continue
+                for name in (*spec.requires, *spec.binds_to) if is_firm else spec.pulled_in:
+                    row = self._rows.get(name)
+                    is_known = row is not None and row.spec is not None
+                    if is_known and name not in found and name not in ruled_out:
+                        found[name] = None
+                        queue.append(name)
+        return found
+
+    def _first_obstacle(
+        self, found: dict[UnitName, None], ruled_out: dict[UnitName, str], *, is_patient: bool
+    ) -> tuple[UnitName, str]:
+        """Return the first unit that cannot start with those before it, and why."""
+        earlier: dict[UnitName, None] = {}
+        for name in found:
+            spec = self._rows[name].spec
+            if spec is not None and ruled_out and (lack := self._lack(spec, ruled_out)):
+                return name, lack
+            for other in spec.requisite if spec is not None and not is_patient else ():
+                if other not in found and not self._is_under_way(other) and not self._runs_freely(other):
+                    return name, f"{name} needs {other} to run already (Requisite=), and it does not"
+            for other in self._edges.conflicts.get(name, ()):
+                if other in earlier:
+                    return self._loser(other, name, start=next(iter(found)))
+            earlier[name] = None
+        return UnitName(""), ""
+
+    def _loser(self, first: UnitName, second: UnitName, *, start: UnitName) -> tuple[UnitName, str]:
+        """Say which of two rivals is left out: of two that are only wanted, the one that the other names."""
+        specs = filter(None, (self._rows[first].spec, self._rows[second].spec))
+        naming = [spec.unit for spec in specs if first in spec.conflicts or second in spec.conflicts]
+        is_beaten = naming == [second] and first not in self._reach(start, {}, is_strict=True)
+        loser, winner = (first, second) if is_beaten else (second, first)
+        return loser, f"{loser} conflicts with {winner}, and one start would start both"
+
+    def _lack(self, spec: UnitSpec, ruled_out: dict[UnitName, str]) -> str:
+        """Say what a unit cannot do without, and cannot have; of a choice one that runs will do."""
+        for other in (*spec.requires, *spec.binds_to):
+            if other in ruled_out:
+                return f"{spec.unit} requires {other}: {ruled_out[other]}"
+        choice = spec.requires_any
+        if not choice or any(name not in ruled_out or may_run(self._rows[name]) for name in choice):
+            return ""
+        reasons = "; ".join(ruled_out[name] for name in choice)
+        return f"{spec.unit} requires one of {', '.join(choice)}: {reasons}"
+
+    # What a stop reaches
+
+    def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
+        """Yield what goes down with units, though it could run without them; and with what ``passes``."""
+        for row in fall(self._rows, self._edges, units, passes):
+            yield from self._edges.stopped_with.get(row.unit, ())
+
+    def _note_stopping(self, row: Row) -> None:
+        """Note where a stop finds its unit up, and the instances that go down with that."""
+        for one in fall(self._rows, self._edges, [row.unit], may_run):
+            if one is row or (one.spec is not None and not one.spec.is_exclusive):
+                one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}
+                self.touched[one.unit] = None
+
+    def _needing(self, row: Row) -> list[Row]:
+        """List what may run and cannot do without a unit."""
+        users = filter(may_run, (self._rows[name] for name in self._edges.needed_by.get(row.unit, ())))
+        return [one for one in users if is_left_without(self._rows, one, row)]
+
+    def _outliving(self, row: Row) -> list[UnitName]:
+        """Name what runs on without a unit that it requires."""
+        return [] if row.is_seen_up else [one.unit for one in self._needing(row) if one.is_seen_alive]
+
+    def _hold(self, units: Iterable[UnitName], by: Row) -> None:
+        for name in units:
+            row = self._rows.get(name)
+            if row is None or row.spec is None or name == by.unit:
+                continue
+            if row.is_wanted or not row.spec.is_exclusive:  # an instance may run whatever was said
+                row.held[by.unit] = by.revision
+                self.touched[name] = None
+
+    # Who hangs on whom
+
+    def _summon(self, row: Row, names: tuple[UnitName, ...]) -> None:
+        """Start what a unit's end asks for, unless the two have been at it for too long."""
+        before, path = self._causes, (*row.causes, row.unit)
+        if names and (command := self._felled_by(row)) is not None:
+            # It comes back without a word of its own: the circle, if it is one, leads through that command.
+            path = (*command.causes, *names, row.unit)
+        if path.count(row.unit) > CIRCLES_MAX:
+            return  # what it names stays up, and pulls it in again
+        for name in names:
+            known = self._rows.get(name)
+            if path.count(name) < CIRCLES_MAX and known is not None and known.spec is not None:
+                self._causes = path
+                self.start(name)
+        self._causes = before
+
+    def _felled_by(self, row: Row) -> Row | None:
+        """Return a unit that has done its work, and whose end took this one down, or what it needs."""
+        holders = [holder(self._rows, name) for name in pulled_in(self._rows, row.unit)]
+        return next((self._rows[name] for name in holders if name and self._rows[name].is_done), None)
+
+    def _loosen(self, row: Row) -> None:
+        """Look later at a unit that is not wanted any more, at its providers, and at who may run now."""
+        spec, rivals = row.spec, self._edges.conflicts.get(row.unit, ())
+        providers = (*spec.pulled_in, *spec.requisite) if spec is not None else ()
+        self._loose |= dict.fromkeys((row.unit, *providers, *rivals))
+
+    def _uphold_anew(self, row: Row) -> None:
+        """Look later at what a unit upholds that is back, if that was stopped while it was down."""
+        upheld = (self._rows.get(name) for name in (row.spec.upholds if row.spec is not None else ()))
+        stopped = (one for one in upheld if one is not None and one.desired is Desired.STOPPED)
+        self._loose |= {one.unit: None for one in stopped if not one.is_seen_alive}
+
+    def _rivals(self, unit: UnitName) -> list[UnitName]:
+        """List the units that conflict with one and run, or are to.
+
+        What runs everywhere may have been started on a node since it was stopped in the log.
+        """
+        found = []
+        for name in self._edges.conflicts.get(unit, ()):
+            row = self._rows.get(name)
+            if row is None or row.spec is None:
+                continue
+            is_over = row.desired is Desired.STOPPED or (row.desired is None and not row.found)
+            if not row.spec.is_exclusive or not is_over:
+                found.append(name)
+        return found
+
+    def _runs_freely(self, unit: UnitName) -> bool:
+        """Whether an instance of what runs everywhere is up: systemctl starts one whatever the log says."""
+        row = self._rows.get(unit)
+        return row is not None and row.spec is not None and not row.spec.is_exclusive and row.is_seen_up
+
+    def _is_under_way(self, unit: UnitName) -> bool:
+        """Whether a unit runs, or is to, and nobody wants it down."""
+        row = self._rows.get(unit)
+        if row is None or row.desired is Desired.STOPPED or holder(self._rows, unit) is not None:
+            return False
+        return (row.is_wanted and not row.is_left_down) or row.is_seen_up

@@ -1,0 +1,72 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The general planner: from a cluster's facts to a plan.
+
+First everything is placed, in order of priority; then what that takes is put down as actions; then the links
+between actions tell what follows: who has to stop, who cannot start. Pure: the facts are left as they are.
+"""
+
+from dataclasses import replace
+
+from synod.planner.core import fencing
+from synod.planner.core.capacity import by_room
+from synod.planner.core.colocation import share_of
+from synod.planner.core.facts import Cluster, Strategy
+from synod.planner.core.propagate import settle
+from synod.planner.core.working_set import Draft, Item
+from synod.planner.pacemaker import remote
+from synod.planner.pacemaker.ordering import link
+from synod.planner.pacemaker.outcome import Plan, conclude
+from synod.planner.pacemaker.repack import repair
+from synod.planner.pacemaker.resources import begin
+
+
+def plan(cluster: Cluster) -> Plan:
+    """Decide where everything runs, and what has to be done for it."""
+    draft = _place(cluster)
+    if cluster.tunables.repairs:
+        places = repair(draft)
+        if places:
+            draft.dissolve()
+            draft = _place(replace(cluster, locations=(*cluster.locations, *places)))
+    remote.look(draft)
+    for item in draft.tops:
+        item.create_actions()
+    remote.connect(draft)
+    fencing.schedule(draft)
+    link(draft)
+    settle(draft)
+    result = conclude(draft)
+    draft.dissolve()
+    return result
+
+
+def _place(cluster: Cluster) -> Draft:
+    """Place one after the other, connections first."""
+    draft = begin(cluster)
+    if cluster.tunables.strategy is not Strategy.DEFAULT:
+        _sort(draft)
+    for item in draft.tops:
+        if item.facts.is_connection:
+            item.assign(item.target, stops=True)
+    for item in draft.tops:
+        if not item.facts.is_connection:
+            item.assign("", stops=True)
+    return draft
+
+
+def _sort(draft: Draft) -> None:
+    """Where capacities count, place first what likes its nodes most."""
+    table = {name: node.score for name, node in draft.nodes.items()}
+    nodes = sorted(draft.nodes, key=lambda name: (-table[name] if name in draft.usable else 1, name))
+    if draft.cluster.tunables.strategy is Strategy.BALANCED:
+        nodes.sort(key=by_room(draft))
+
+    def rank(item: Item) -> tuple[int, ...]:
+        scores = share_of(draft, item)
+        return (
+            -item.priority,
+            -scores.get(item.current, -(10**6)) if item.current else 10**6,
+            *(-scores.get(node, -(10**6)) for node in nodes),
+        )
+
+    draft.tops.sort(key=rank)

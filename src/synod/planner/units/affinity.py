@@ -1,0 +1,81 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Who would rather be with whom, or apart: PreferWith= and PreferApart=, whoever of the two says so.
+
+Decides how many points that gives a node. They are wishes: none of them rules a node out. Sources:
+synod-unit(5), "Placement"; for units without a place, Pacemaker's finite colocations.
+"""
+
+from collections.abc import Iterator
+
+from synod.base.ids import NodeName, UnitName
+from synod.model.attributes import INFINITY
+from synod.model.placement import Company
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+from synod.planner.units.constraints import Placed, awaited, is_heard, lasting
+from synod.planner.units.score import Reason
+
+
+class Likings:
+    """Knows what units would like of each other, for one plan."""
+
+    def __init__(self, state: ClusterState, nodes: list[NodeName]) -> None:
+        self._state = state
+        self._nodes = nodes
+        self._spots: dict[UnitName, list[NodeName]] = {}
+
+    def concern(self, row: Row) -> bool:
+        """Return whether a unit likes or dislikes others, or they do so."""
+        has_own = row.spec is not None and (row.spec.prefer_with or row.spec.prefer_apart)
+        return bool(has_own) or row.unit in self._state.edges.judged_by
+
+    def reasons(self, row: Row, node: NodeName, placed: Placed) -> Iterator[Reason]:
+        """Yield the points of a node for one more instance of a unit."""
+        for key, sign, one in _wishes(row.spec):
+            if node in placed.get(one.unit, ()):
+                yield Reason(sign * one.score, f"{key}={one}, which is placed there")
+        for name in sorted(self._state.edges.judged_by.get(row.unit, ())):
+            other = self._state.rows[name]
+            for key, sign, one in _wishes(other.spec):
+                if one.unit != row.unit or not is_heard(other, row):
+                    continue
+                if node in placed.get(name, ()):
+                    yield Reason(sign * one.score, f"{name} is placed there and has {key}={one}")
+                elif other.is_due and _is_to_be_placed(other, placed):
+                    yield from self._look_ahead(other, node, key, one)
+
+    def _look_ahead(self, other: Row, node: NodeName, key: str, wish: Company) -> Iterator[Reason]:
+        """Yield what speaks against a node if another unit, which has no place yet, is to have its wish."""
+        spots = self._find_spots(other)
+        if key == "PreferWith" and spots and node not in spots:
+            yield Reason(-wish.score, f"{other.unit} may not run there and has {key}={wish}")
+        elif key == "PreferApart" and spots == [node]:
+            yield Reason(-wish.score, f"{other.unit} may run nowhere else and has {key}={wish}")
+
+    def _find_spots(self, row: Row) -> list[NodeName]:
+        """List the nodes on which a unit may run, whatever runs where."""
+        if row.unit not in self._spots:
+            self._spots[row.unit] = [name for name in self._nodes if self._may_run(row, name)]
+        return self._spots[row.unit]
+
+    def _may_run(self, row: Row, node: NodeName) -> bool:
+        if row.spec is None or not row.spec.is_exclusive or row.is_given_up_on(node):
+            return False
+        is_same = node in row.reports and self._state.specs.is_same(row.reports[node], row.spec)
+        bans = (one for one in lasting(row.spec, self._state.nodes[node]) if one.points == -INFINITY)
+        home = row.pin or awaited(self._state, row)
+        return is_same and home in (None, node) and next(bans, None) is None
+
+
+def _is_to_be_placed(row: Row, placed: Placed) -> bool:
+    """Whether a unit has no place but one that it leaves: of two that move, either may be down first."""
+    leaving = [grant.node for grant in row.grants.values() if grant.is_revoked]
+    return all(node in leaving for node in placed.get(row.unit, ()))
+
+
+def _wishes(spec: UnitSpec | None) -> Iterator[tuple[str, int, Company]]:
+    """Yield what a unit says of others: the key, its sign, and the wish."""
+    if spec is not None:
+        yield from (("PreferWith", 1, one) for one in spec.prefer_with)
+        yield from (("PreferApart", -1, one) for one in spec.prefer_apart)

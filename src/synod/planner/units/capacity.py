@@ -1,0 +1,101 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Room on nodes in the words of the core: what there is of it, and who could move to make some.
+
+Keeping accounts of it, and searching for who should move, are the core's.
+"""
+
+from collections import ChainMap
+from typing import Final
+
+from synod.model.attributes import INFINITY
+from synod.model.placement import AMOUNT_MAX, capacity, set_of
+from synod.model.rows import NodeRow, Row
+from synod.model.state import ClusterState
+from synod.planner.core.facts import Node, Spread, Strategy
+from synod.planner.core.search import Block
+from synod.planner.units.constraints import Placed, mainstays
+from synod.planner.units.move_check import stranded
+from synod.planner.units.score_tables import Ballots
+
+PLENTY: Final = AMOUNT_MAX**2
+"""What every node has when nobody counts: more than all units together can ask for."""
+
+
+def sized(state: ClusterState) -> list[Row]:
+    """List the units for which it matters what else is on a node."""
+    return [row for row in state.rows.values() if row.spec is not None and row.spec.needs_room]
+
+
+def waiting(rows: list[Row]) -> list[Row]:
+    """List those of them that are to run and have too few instances: they may wait for room."""
+    return [
+        row for row in rows
+        if row.is_due and row.spec is not None and len(row.counted) < (row.spec.instances or 0)
+    ]  # fmt: skip
+
+
+def describe(nodes: list[NodeRow], rows: list[Row], strategy: Strategy) -> list[Node]:
+    """Tell the core of nodes: what they have, and where they are, as far as units ask for that."""
+    is_counted = strategy is not Strategy.DEFAULT
+    specs = [row.spec for row in rows if row.spec is not None]
+    kinds = dict.fromkeys(use.attribute for spec in specs for use in spec.uses)
+    places = dict.fromkeys(spread.attribute for spec in specs for spread in spec.spread)
+    return [
+        Node(
+            name=node.name,
+            is_online=node.may_be_granted,
+            capacity={kind: capacity(node.attribute(kind)) if is_counted else PLENTY for kind in kinds},
+            attributes={place: node.attribute(place) or "" for place in places},
+        )
+        for node in nodes
+    ]
+
+
+def crowds(rows: list[Row]) -> list[Spread]:
+    """Tell the core of sets that are spread: each unit as often as it is to have instances."""
+    found: dict[tuple[str, str, int], list[str]] = {}
+    for row in rows:
+        if row.spec is None or not (row.is_due or row.grants):
+            continue
+        for spread in row.spec.spread:
+            members = found.setdefault((set_of(row.unit), spread.attribute, spread.most), [])
+            members += [row.unit] * (row.spec.instances or 0)
+    return [
+        Spread(members=members, attribute=attribute, most=most, is_wish=not most)
+        for (_, attribute, most), members in found.items()
+    ]
+
+
+def blocks(state: ClusterState, ballots: Ballots, row: Row, rows: list[Row], placed: Placed) -> list[Block]:
+    """Return what the core may move about to make room: first the unit itself, then who could go elsewhere.
+
+    Those are units of no higher priority with one instance, which follow nobody and are followed by nobody,
+    without Manage=no, and which could start again. What runs counts as a move; what is being placed, or has
+    to leave anyway, does not.
+    """
+    edges, spec = state.edges, row.spec
+    found = [_block(state, ballots, row, "", placed)]
+    fixed = mainstays(state, spec) if spec is not None else {}
+    for other in rows:
+        theirs, places = other.spec, placed.get(other.unit, ())
+        if spec is None or theirs is None or other is row or len(places) != 1 or theirs.instances != 1:
+            continue
+        is_bound = theirs.colocate_with or edges.followed_by.get(other.unit) or other.pin is not None
+        is_bound = is_bound or other.is_left_alone or other.unit in fixed
+        is_bound = is_bound or stranded(state, other.unit) is not None
+        if not is_bound and theirs.priority <= spec.priority and other.is_due:
+            found.append(_block(state, ballots, other, places[0], ChainMap({other.unit: ()}, placed)))
+    return found
+
+
+def _block(state: ClusterState, ballots: Ballots, row: Row, node: str, placed: Placed) -> Block:
+    uses = row.spec.uses if row.spec is not None else ()
+    return Block(
+        ids=[row.unit],
+        leaves=[row.unit],
+        wants={use.attribute: use.amount for use in uses},
+        scores={name: score for name, score in ballots.ask(row, placed).items() if score > -INFINITY},
+        enemies=set(ballots.foes(row)),
+        node=node,
+        cost=int(any(not grant.is_revoked for grant in row.grants.values())),
+    )

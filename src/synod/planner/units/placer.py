@@ -1,0 +1,296 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The board on which instances are placed one after the other: units and nodes in the words of the core.
+
+Decides who has a say in where an instance goes. Adding up, dropping wishes that would leave no node, and
+choosing are the core's, as for an imported configuration. Where clusters of units differ is data:
+``NATIVE``, and the order in which they are placed.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from itertools import chain
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.model.attributes import INFINITY, STRATEGY, value_of
+from synod.model.commands import NodeState
+from synod.model.placement import Spread, Use
+from synod.model.rows import Row
+from synod.model.state import ClusterState
+from synod.planner.core.capacity import rule_out_small, take_room
+from synod.planner.core.colocation import colocate, heed
+from synod.planner.core.facts import Cluster, Resource, Strategy, Tunables
+from synod.planner.core.primitive import Primitive
+from synod.planner.core.search import Search
+from synod.planner.core.tables import Table as Numbers
+from synod.planner.core.working_set import Colocation, Draft
+from synod.planner.units.capacity import blocks, crowds, describe, sized
+from synod.planner.units.constraints import Placed, is_heard
+from synod.planner.units.score import Reason, Score, Table
+from synod.planner.units.score_tables import Ballots, number
+from synod.planner.units.shortages import lacks, shortages
+
+NATIVE: Final = Tunables(fences=False, floor=1 - INFINITY, repairs=3, tries=2000)
+"""Fencing is the engine's; a node that is merely disliked is better than none; and what finds no room may
+have up to three others moved. The agent waits for that search: 60 ms where 1,000 units share what there is.
+The strategy is that of the cluster's properties.
+"""
+
+_NOT_FOR_ALL: Final = Reason(-INFINITY, "there is no room for it and all that go with it")
+
+_Voice = tuple[Colocation, Row, tuple[UnitName, ...]]
+"""A follower's say, the follower, and the units that would be wherever it is."""
+
+
+class Board:
+    """The nodes of a cluster, and what is placed where."""
+
+    def __init__(self, state: ClusterState, placed: Placed) -> None:
+        """Begin with what is placed; from then on ``placed`` is the board's to change."""
+        self.placed = placed
+        self._state = state
+        self._nodes = sorted(name for name, node in state.nodes.items() if node.state is not NodeState.LEFT)
+        self.sized = sized(state)
+        strategy = Strategy[value_of(state.properties, STRATEGY).upper()]
+        self._draft = Draft(Cluster(
+            nodes=describe([state.nodes[name] for name in self._nodes], self.sized, strategy), resources=(),
+            tunables=replace(NATIVE, strategy=strategy), spreads=crowds(self.sized),
+            load=Counter(chain.from_iterable(placed.values())),
+        ))  # fmt: skip
+        self._ballots = Ballots(state, self._nodes, self._draft.tables)
+        for row in self.sized:
+            for node in placed.get(row.unit, ()):
+                self._claim(row, node)
+
+    @property
+    def load(self) -> Mapping[str, int]:
+        """How many instances are on each node."""
+        return self._draft.load
+
+    def place(self, row: Row) -> NodeName | None:
+        """Let the core choose a node for one more instance, and put it there; None when there is none."""
+        node = NodeName(self._candidate(row, self.placed).assign("", stops=True))
+        self._draft.dissolve()
+        if node:
+            self.placed[row.unit] = (*self.placed.get(row.unit, ()), node)
+        return node or None
+
+    def put(self, row: Row, node: NodeName) -> None:
+        """Note an instance that is on a node already."""
+        self.placed[row.unit] = (*self.placed.get(row.unit, ()), node)
+        self._draft.load[node] = self._draft.load.get(node, 0) + 1
+        self._claim(row, node)
+
+    def replace(self, row: Row, home: NodeName) -> NodeName | None:
+        """Say where an instance that is on a node would go if it were placed now; it stays there."""
+        self._remove(row, home)
+        node = self.place(row)
+        if node is not None:
+            self._remove(row, node)
+        self.put(row, home)
+        return node
+
+    def _remove(self, row: Row, node: NodeName) -> None:
+        self.move(row.unit, node, None)
+        self._claim(row, node, -1)
+
+    def _claim(self, row: Row, node: NodeName, sign: int = 1) -> None:
+        """Have the core count the room of an instance, whether or not there is any, or not any more."""
+        if node in self._draft.nodes and row.spec is not None:
+            take_room(self._draft, {use.attribute: use.amount for use in row.spec.uses}, node, sign)
+            self._draft.crowds.note(row.unit, node, sign)
+
+    def open_nodes(self, row: Row, placed: Placed) -> list[NodeName]:
+        """List the nodes that would do for one more instance, were units where ``placed`` says."""
+        item = self._candidate(row, placed)
+        item.negotiate()
+        self._draft.dissolve()
+        return [name for name in self._nodes if item.may(name)]
+
+    def choose(self, numbers: Numbers) -> NodeName | None:
+        """Choose by score, then the fewest instances, then the first name."""
+        return NodeName(Primitive(self._draft, Resource(id="", table=numbers), None).choose("")) or None
+
+    def find_to_clear(self, row: Row) -> tuple[NodeName | None, tuple[Reason, ...]]:
+        """Find the node where the fewest units make room for a more important one, and which those are.
+
+        None of them goes back there before it has come.
+        """
+        table = {name: score for name, score in self.weigh(row).items() if score.can_be_cleared}
+        fewest = min((len(score.obstacles) for score in table.values()), default=0)
+        node = self.choose(
+            {name: score.wishes for name, score in table.items() if len(score.obstacles) == fewest}
+        )
+        if node is None:
+            return None, ()
+        self._ballots.kept.setdefault(node, []).append(row.unit)
+        self._claim(row, node)
+        return node, table[node].obstacles
+
+    def lacks(self, row: Row, node: NodeName) -> list[Use | Spread]:
+        """List what a node does not have for one more instance."""
+        return lacks(self._draft, row, node)
+
+    def refusals(self, row: Row) -> dict[NodeName, str]:
+        """Say for each node why it may not run one more instance; empty where it may, or room is made."""
+        found = {
+            name: next((one.text for one in self._words(row, name).obstacles if one.yielding is None), "")
+            for name in self._nodes
+        }
+        if all(found.values()):
+            moves = self.rearrange(row)
+            found |= {moves[row.unit]: ""} if moves else {}
+        return found
+
+    def rearrange(self, row: Row) -> dict[UnitName, NodeName]:
+        """Let the core search for who has to move so that one more instance has a place.
+
+        Returns their new nodes, and first that of the unit itself; nothing if that is no use. The room is
+        theirs from then on.
+        """
+        for use in row.spec.uses if row.spec is not None else ():
+            if sum(max(room.get(use.attribute, 0), 0) for room in self._draft.room.values()) < use.amount:
+                return {}  # nobody has to look for what is not there
+        pieces = blocks(self._state, self._ballots, row, self.sized, self.placed)
+        before = [piece.node for piece in pieces]
+        if not Search(self._draft, pieces).make_room(pieces[0]):
+            return {}
+        moves = dict[UnitName, NodeName]()
+        for piece, node in zip(pieces, before, strict=True):
+            if piece.node != node:
+                moved = self._state.rows[UnitName(piece.ids[0])]
+                moves[moved.unit] = NodeName(piece.node)
+                if moved.grant_on(NodeName(node)) is not None:
+                    self._claim(moved, NodeName(node))  # as long as it runs there
+        return moves
+
+    def move(self, unit: UnitName, old: NodeName | None, new: NodeName | None) -> None:
+        """Note that an instance goes elsewhere; the core knows already what that means for the room."""
+        places = [node for node in self.placed.get(unit, ()) if node != old]
+        self.placed[unit] = (*places, *([new] if new is not None else []))
+        for node, sign in (old, -1), (new, 1):
+            if node is not None:
+                self._draft.load[node] += sign
+
+    def weigh(self, row: Row) -> Table:
+        """Say in words what speaks for and against each node, followers included.
+
+        Where no node is open, followers are heard on those that units of lower priority would leave.
+        """
+        table = {name: self._words(row, name) for name in self._nodes}
+        is_open = any(score.is_open for score in table.values())
+        item = self._item(row, {
+            name: number(score) if is_open or not score.can_be_cleared else score.wishes
+            for name, score in table.items()
+        })  # fmt: skip
+        voices = self._voices(item, row, self.placed)
+        for colocation in item.followed:
+            heed(item, colocation)
+        for colocation, follower, along in voices:
+            if colocation.is_heard:
+                table = {name: self._add(score, follower, name, along) for name, score in table.items()}
+        before = [name for name in self._nodes if is_open and item.may(name)]
+        rule_out_small(item)
+        for name in before:
+            if not item.may(name):
+                table[name] = Score((*table[name].reasons, _NOT_FOR_ALL))
+        self._draft.dissolve()
+        return table
+
+    def _words(self, row: Row, node: NodeName, along: tuple[UnitName, ...] = ()) -> Score:
+        found = self._ballots.words(row, node, self.placed, along)
+        if node in self.placed.get(row.unit, ()):
+            return found
+        more = shortages(self._state, self._draft, row, node, self.sized, self.placed)
+        return Score((*found.reasons, *more))
+
+    def _numbers(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Numbers:
+        """Return the points that a unit gives each node, none to those without room."""
+        found = self._ballots.ask(row, placed, along)
+        if row.spec is None or not row.spec.needs_room:
+            return found
+        there = placed.get(row.unit, ())
+        full = [name for name in self._nodes if name not in there and self.lacks(row, name)]
+        return {**found, **dict.fromkeys(full, -INFINITY)} if full else found
+
+    def _add(self, score: Score, follower: Row, node: NodeName, along: tuple[UnitName, ...]) -> Score:
+        found = self._words(follower, node, along)
+        more = (Reason(one.points, f"{follower.unit} goes with it: {one.text}") for one in found.reasons)
+        return Score((*score.reasons, *more))
+
+    def _candidate(self, row: Row, placed: Placed) -> Primitive:
+        """Return one more instance, with its followers if there is something to decide."""
+        item = self._item(row, self._numbers(row, placed))
+        if self._draft.has_choice(item.table) and not self._draft.tables.has_one(item.table):
+            self._voices(item, row, placed)
+        return item
+
+    def _voices(self, item: Primitive, row: Row, placed: Placed) -> list[_Voice]:
+        """Enter the followers of a unit, and theirs in turn; each has one say."""
+        found: list[_Voice] = []
+        heads = {row.unit: item}
+        for leader in (queue := [row.unit]):
+            for follower in followers(self._state, leader):
+                if follower.unit in heads or follower.spec is None:
+                    continue
+                if not is_heard(follower, self._state.rows[leader]):
+                    continue
+                others = (name for name in follower.spec.colocate_with if name != leader)
+                along = (leader, *(name for name in others if self._goes_along(name, leader, placed)))
+                one = self._item(follower, self._numbers(follower, placed, along))
+                one.is_assigned = bool(placed.get(follower.unit))
+                colocation = Colocation(dependent=one, primary=heads[leader], score=INFINITY)
+                colocate(colocation)
+                found.append((colocation, follower, along))
+                heads[follower.unit] = one
+                queue.append(follower.unit)
+        return found
+
+    def _goes_along(self, unit: UnitName, leader: UnitName, placed: Placed) -> bool:
+        """Whether a unit would be where another one goes; what runs everywhere goes nowhere."""
+        row = self._state.rows.get(unit)
+        if row is not None and row.spec is not None and not row.spec.is_exclusive:
+            return False
+        return unit in self._state.edges.followed_by.get(leader, ()) or not placed.get(unit)
+
+    def _item(self, row: Row, numbers: Numbers) -> Primitive:
+        if row.spec is None:
+            return Primitive(self._draft, Resource(id=row.unit, table=numbers), None)
+        uses = {use.attribute: use.amount for use in row.spec.uses}
+        facts = Resource(id=row.unit, priority=row.spec.priority, table=numbers, utilization=uses)
+        return Primitive(self._draft, facts, None)
+
+
+def followers(state: ClusterState, unit: UnitName) -> list[Row]:
+    """List the wanted units that are placed where a unit is, by priority and name."""
+    rows = [state.rows[name] for name in state.edges.followed_by.get(unit, ()) if name in state.rows]
+    heard = [row for row in rows if row.is_due or (row.is_wanted and row.is_frozen and row.grants)]
+    wanted = [row for row in heard if row.spec is not None and row.spec.is_exclusive]
+    return sorted(wanted, key=importance)
+
+
+def in_turn(rows: Iterable[Row]) -> list[Row]:
+    """Sort by importance; of equals those go first that others would like to be with, or apart from."""
+    known = {row.unit: row for row in sorted(rows, key=importance)}
+    found, seen = dict[UnitName, Row](), dict[UnitName, None]()
+    stack = list(reversed(known))
+    while stack:
+        row = known[stack.pop()]
+        ahead = [name for name in _judged(row) if name in known and name not in seen]
+        ahead = [name for name in ahead if importance(known[name])[0] == importance(row)[0]]
+        if ahead and row.unit not in seen:
+            stack += [row.unit, *reversed(ahead)]
+        else:
+            found.setdefault(row.unit, row)
+        seen[row.unit] = None
+    return list(found.values())
+
+
+def _judged(row: Row) -> list[UnitName]:
+    return sorted(one.unit for one in (*row.spec.prefer_with, *row.spec.prefer_apart)) if row.spec else []
+
+
+def importance(row: Row) -> tuple[int, UnitName]:
+    """Sort by Priority=, then by name."""
+    return (-row.spec.priority if row.spec is not None else 0, row.unit)

@@ -1,0 +1,110 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What units say of the nodes, in numbers: the tables that the core adds up.
+
+Decides nothing that ``constraints`` does not say in words. Most units say the same of most nodes, and equal
+tables are one object, which the core makes use of. So only that is asked for anew which can be different.
+"""
+
+from collections import ChainMap
+from collections.abc import Iterable
+from itertools import chain
+
+from synod.base.ids import NodeName, UnitName
+from synod.model.attributes import INFINITY
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+from synod.planner.core.tables import Table, Tables
+from synod.planner.units.affinity import Likings
+from synod.planner.units.constraints import Placed, awaited, is_at, is_done_for, lasting, reasons
+from synod.planner.units.score import Reason, Score
+
+
+class Ballots:
+    """Makes the table of a unit for one more instance.
+
+    ``along`` lists the units that would be wherever it is, if it is asked as one of their followers.
+    """
+
+    def __init__(self, state: ClusterState, nodes: list[NodeName], tables: Tables) -> None:
+        self._state = state
+        self._nodes = nodes
+        self._tables = tables
+        self._likings = Likings(state, nodes)
+        self.kept: dict[NodeName, list[UnitName]] = {}
+        """Nodes that others are leaving, and the units for which they do."""
+
+    def ask(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Table:
+        """Return a unit's score for each node."""
+        spec, nodes, make = row.spec, self._nodes, self._tables.make
+        if spec is None:
+            return dict.fromkeys(nodes, -INFINITY)
+        few = self._confines(row, spec, placed, along)
+        asked = self._special(row, spec, placed, along) if few is None else few
+        odd: dict[str, int] = {name: number(self.words(row, name, placed, along)) for name in asked}
+        if few is not None:
+            return make(("few", *odd.items()), (), lambda: {**dict.fromkeys(nodes, -INFINITY), **odd})
+        plain = make(
+            ("plain", spec.nodes, spec.avoid_nodes, spec.where, spec.prefer), (), lambda: self._plain(spec)
+        )
+        return make(("odd", *odd.items()), (plain,), lambda: {**plain, **odd}) if odd else plain
+
+    def words(self, row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...] = ()) -> Score:
+        """Return what a unit says of one node, with its reasons."""
+        placed = _suppose(row, node, placed, along)
+        found = reasons(self._state, row, self._state.nodes[node], placed)
+        foes = self.foes(row)
+        takers = (name for name in self.kept.get(node, ()) if name in foes)
+        room = (Reason(-INFINITY, f"others make room there for {name}") for name in takers)
+        return Score((*found, *room, *self._likings.reasons(row, node, placed)))
+
+    def foes(self, row: Row) -> tuple[UnitName, ...]:
+        """List the units that a unit may not meet, whoever of the two says so."""
+        own = row.spec.separate_from if row.spec is not None else ()
+        return (*own, *self._state.edges.shunned_by.get(row.unit, ()))
+
+    def _plain(self, spec: UnitSpec) -> Table:
+        return {name: number(Score(tuple(lasting(spec, self._state.nodes[name])))) for name in self._nodes}
+
+    def _confines(
+        self, row: Row, spec: UnitSpec, placed: Placed, along: tuple[UnitName, ...]
+    ) -> list[NodeName] | None:
+        """Return the nodes to which partners or a move confine a unit; None when nothing does."""
+        partners = [name for name in spec.colocate_with if name not in along]
+        home = row.pin or awaited(self._state, row)
+        if home is None and not partners:
+            return None
+        return [
+            node for node in self._nodes
+            if home in (None, node) and all(
+                is_at(self._state, name, node, placed) or is_done_for(self._state, name, row.unit, node)
+                for name in partners
+            )
+        ]  # fmt: skip
+
+    def _special(
+        self, row: Row, spec: UnitSpec, placed: Placed, along: tuple[UnitName, ...]
+    ) -> Iterable[NodeName]:
+        """List the nodes of which there can be more to say than what follows from the annotation."""
+        is_same = self._state.specs.is_same
+        same = [text for text in dict.fromkeys(row.reports.values()) if is_same(text, spec)]
+        foes = self.foes(row)
+        if any(name in along for name in foes):
+            return self._nodes
+        taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *foes))
+        special = dict.fromkeys((*row.setbacks, *row.homes.values(), row.awaited, *taken, *self.kept))
+        if self._likings.concern(row):
+            special |= dict.fromkeys(name for name in self._nodes if any(
+                self._likings.reasons(row, name, _suppose(row, name, placed, along))
+            ))  # fmt: skip
+        return [name for name in self._nodes if name in special or row.reports.get(name) not in same]
+
+
+def _suppose(row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...]) -> Placed:
+    """Say where units would be if one went to a node with those that it follows."""
+    return ChainMap({row.unit: (), **dict.fromkeys(along, (node,))}, placed) if along else placed
+
+
+def number(score: Score) -> int:
+    """Return the points of a node for the core."""
+    return score.wishes if score.is_open else -INFINITY

@@ -1,0 +1,228 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What stands in the way of a unit, each thing with all that would do away with it.
+
+The rules are those of ``constraints``, which says them in words; a test holds the two together. Of what a
+unit follows (ColocateWith=) only that counts which keeps it from being there as well.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from synod.base.ids import NodeName, UnitName
+from synod.model import adoption
+from synod.model.attributes import INFINITY
+from synod.model.commands import NodeState, RoleWish
+from synod.model.placement import Use
+from synod.model.rows import NodeRow, Row
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+from synod.model.tickets import Ticket
+from synod.model.transaction import holder
+from synod.planner.units.constraints import awaited, is_at, makes_room
+from synod.planner.units.placer import Board
+from synod.planner.whatif import remedies
+from synod.planner.whatif.remedies import Effort, Remedy
+
+Ways = tuple[Remedy, ...]
+"""What would do away with one obstacle, each by itself; empty when nothing does."""
+
+
+def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
+    """Yield what keeps a unit from running, on whatever node."""
+    row = state.rows.get(unit)
+    if row is None or adoption.conflict(row, state.nodes, state.specs):
+        yield ()
+    elif row.spec is None:
+        first = {text: node for node, text in sorted(row.reports.items(), reverse=True)}
+        yield tuple(remedies.adopt(unit, node) for node in sorted(first.values()))
+    else:
+        if not is_asked_for(state, row):
+            yield (remedies.ask_for(row),)
+        for name in row.lacks:
+            ticket = state.tickets.get(name, Ticket())
+            yield from ((remedies.speak_of(name, verb),) for verb in ticket.wanting)
+        held = [state.nodes[grant.node] for grant in row.grants.values()]
+        missing = sorted(node.name for node in held if node.state is not NodeState.ONLINE)
+        if missing and len(held) >= (adoption.limit(row, state.nodes, state.specs) or 0):
+            nodes = [state.nodes[name] for name in missing]
+            yield (*map(remedies.bring_back, nodes), *(remedies.prove_off(node, unit) for node in nodes))
+
+
+def is_asked_for(state: ClusterState, row: Row) -> bool:
+    """Whether a unit is to run, and not down with another one."""
+    if row.spec is None or holder(state.rows, row.unit) is not None:
+        return False
+    return row.is_wanted or (not row.spec.is_exclusive and row.desired is None)
+
+
+def on_node(
+    state: ClusterState, unit: UnitName, name: NodeName, path: tuple[UnitName, ...] = ()
+) -> Iterator[Ways]:
+    """Yield what keeps a unit off one node, were it placed anew; ``path`` lists what follows the unit."""
+    row, node = state.rows[unit], state.nodes[name]
+    spec = row.spec
+    yield from by_itself(state, unit, name)
+    if spec is None or not spec.is_exclusive or row.grant_on(name) is not None:
+        return
+    if row.pin not in (None, name):
+        yield _moves(row, name, f"{unit} was moved to {row.pin}")
+    home = awaited(state, row)
+    if home not in (None, name):
+        yield (remedies.ask_for(row), *_moves(row, name, f"{unit} waits for {home}, which was shut down"))
+    is_next = node.state in (NodeState.LEAVING, NodeState.FENCED)  # its next incarnation is another try
+    if row.is_given_up_on(name) and not is_next:
+        # A start that is asked for forgets failures; of what runs somewhere it changes nothing.
+        again = (remedies.ask_for(row),) if not row.grants or not is_asked_for(state, row) else ()
+        yield (*again, *_moves(row, name, f"{unit} failed too often on {name}"))
+    yield from _partners(state, row, name, (*path, unit))
+    yield from _room(state, row, spec, name)
+
+
+def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[Ways]:
+    """Yield what keeps a unit off one node wherever others are, and whatever has happened to it."""
+    row, node = state.rows[unit], state.nodes[name]
+    spec = row.spec
+    if spec is None:
+        return
+    yield from _machine(node, row, spec)
+    if row.grant_on(name) is not None:
+        return  # it runs there, or would go on as soon as the node is back
+    yield from _annotation(spec, node)
+    if not state.specs.is_same(row.reports.get(name, ""), spec):
+        what = "has another annotation of" if name in row.reports else "has no annotated"
+        yield (remedies.install(unit, name, f"{name} {what} {unit}"),)
+
+
+def at_home(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Ways]:
+    """Yield what keeps a unit from coming by itself: all its instances run elsewhere, and stay there."""
+    row = state.rows[unit]
+    online = [name for name, node in state.nodes.items() if node.state is NodeState.ONLINE]
+    homes = [name for name in online if row.grant_on(name) is not None]
+    most = adoption.limit(row, state.nodes, state.specs) or 0
+    if row.spec is None or node in homes or not 0 < most <= len(homes):
+        return
+    text = f"{unit} runs on {', '.join(sorted(homes))}, and stays there"
+    leaders = [state.rows[name] for name in row.spec.colocate_with if name in state.rows]
+    ways = [way for other in (row, *leaders) for way in _moves(other, node, text)]
+    more = f"Instances= of {unit} were {most + 1}"
+    yield tuple(ways) or (
+        remedies.annotate(unit, f"Instances={most}", lambda spec: replace(spec, instances=most + 1), more),
+    )
+
+
+def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
+    """Yield what keeps units off a node, whatever they are."""
+    if node.state is not NodeState.ONLINE:
+        yield (remedies.bring_back(node),)
+    stays = row.is_left_alone and row.grant_on(node.name) is not None
+    if node.is_drained and spec.is_exclusive and not stays:
+        yield (remedies.undrain(node.name),)
+    if node.role is RoleWish.WITNESS:
+        yield ()
+
+
+def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
+    """Yield the keys that rule a node out for good."""
+    unit, name = spec.unit, node.name
+    if spec.nodes and name not in spec.nodes:
+        yield (
+            remedies.annotate(
+                unit,
+                f"Nodes={' '.join(spec.nodes)}",
+                lambda spec: replace(spec, nodes=(*spec.nodes, name)),
+                f"Nodes= of {unit} named {name} as well",
+            ),
+        )
+    if name in spec.avoid_nodes:
+        yield (_without(unit, "AvoidNodes", "avoid_nodes", name),)
+    for condition in spec.where:
+        if not condition.holds(node.attribute(condition.attribute)):
+            yield (_without(unit, "Where", "where", condition),)
+    for preference in spec.prefer if spec.is_exclusive else ():
+        if preference.points(node.attribute(preference.attribute)) == -INFINITY:
+            yield (_without(unit, "Prefer", "prefer", preference),)
+
+
+def _partners(state: ClusterState, row: Row, node: NodeName, path: tuple[UnitName, ...]) -> Iterator[Ways]:
+    """Yield the units that have to be on a node and are not, and those that must not and are."""
+    spec = row.spec
+    if spec is None:
+        return
+    leaders = [state.rows[name] for name in spec.colocate_with if name in state.rows]
+    placed = {leader.unit: tuple(grant.node for grant in leader.grants.values()) for leader in leaders}
+    for name in spec.colocate_with:
+        if name not in path and not is_at(state, name, node, placed):
+            alone = _without(row.unit, "ColocateWith", "colocate_with", name)
+            yield (alone, *_ways_to(state, name, node, path))
+    for name in dict.fromkeys((*spec.separate_from, *state.edges.shunned_by.get(row.unit, ()))):
+        other = state.rows.get(name)
+        if other is None or other.spec is None or other.grant_on(node) is None:
+            continue
+        if makes_room(state, other.spec, spec):
+            continue
+        away = _away(state, other, node)
+        if name in spec.separate_from:
+            yield (_without(row.unit, "SeparateFrom", "separate_from", name), away)
+        if row.unit in other.spec.separate_from:
+            yield (_without(name, "SeparateFrom", "separate_from", row.unit), away)
+
+
+def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iterator[Ways]:
+    """Yield what a node lacks: the key could go, or a unit that has enough of it."""
+    if not spec.needs_room:
+        return
+    others = [other for other in state.rows.values() if other is not row and other.spec is not None]
+    for wish in Board(state, whereabouts(state, row.unit)).lacks(row, node):
+        is_use = isinstance(wish, Use)
+        key, field = ("Uses", "uses") if is_use else ("Spread", "spread")
+        rivals = [
+            _away(state, other, node) for other in others
+            if other.grant_on(node) is not None
+            and any(one.attribute == wish.attribute for one in getattr(other.spec, field))
+        ]  # fmt: skip
+        yield (_without(row.unit, key, field, wish), *rivals)
+
+
+def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> Ways:
+    """Return what brings a unit nearer to a node that another one has to share with it."""
+    obstacles = list(everywhere(state, unit))
+    if unit in state.rows:
+        obstacles += [*on_node(state, unit, node, path), *at_home(state, unit, node)]
+        row = state.rows[unit]
+        if not obstacles and row.spec is not None and not row.spec.is_exclusive:
+            return (remedies.ask_for(row),)  # it is down on that node alone
+    return obstacles[0] if obstacles and all(obstacles) else ()
+
+
+def _away(state: ClusterState, row: Row, node: NodeName) -> Remedy:
+    """Return what takes a unit off a node: a move if there is another place, else its end."""
+    priority = row.spec.priority if row.spec is not None else 0
+    text = f"{row.unit} (Priority={priority}) is on {node}"
+    board = Board(state, whereabouts(state, row.unit))
+    others = {name: score for name, score in board.weigh(row).items() if name != node and score.is_open}
+    target = board.choose({name: score.wishes for name, score in others.items()})
+    ways = _moves(row, target, text, Effort.MOVE) if target is not None else ()
+    return ways[0] if ways else remedies.stop(row, text)
+
+
+def whereabouts(state: ClusterState, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
+    """Say where all units are placed, one of them nowhere."""
+    found = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
+    return found | {unit: ()}
+
+
+def _moves(row: Row, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Ways:
+    """Return the move of a unit to a node; of several instances none can be moved."""
+    is_single = row.spec is not None and row.spec.instances == 1
+    return (remedies.move(row.unit, node, text, effort),) if is_single else ()
+
+
+def _without(unit: UnitName, key: str, field: str, item: object) -> Remedy:
+    """Return the loss of one word of an annotation."""
+
+    def edit(spec: UnitSpec) -> UnitSpec:
+        changes: dict[str, Any] = {field: tuple(one for one in getattr(spec, field) if one != item)}
+        return replace(spec, **changes)
+
+    return remedies.annotate(unit, f"{key}={item}", edit)

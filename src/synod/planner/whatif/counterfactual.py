@@ -1,0 +1,246 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What would have to be otherwise for a unit to run where it does not: the least, and of that the cheapest.
+
+Law: what it says was tried. With these changes made on a copy of the state, the leader's own planner does
+     place the unit; with fewer or cheaper ones, of all that lift something that is in the way, it does not.
+
+Of each obstacle something has to go, so sets that hit all of them are tried first, the most promising of
+them before the others (R. Reiter, A theory of diagnosis from first principles, 1987). That soon leads to an
+answer, but not always to the least: a node that is let in takes units from others, which no obstacle tells.
+So all that would be less is tried as well. What costs time are these trials; their number is limited, and
+the answer says when it was not enough.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import combinations, count
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.model import adoption
+from synod.model.commands import NodeState
+from synod.model.rows import barred
+from synod.model.state import ClusterState
+from synod.planner.units.placer import Board
+from synod.planner.whatif.blockers import (
+    Ways,
+    at_home,
+    by_itself,
+    everywhere,
+    is_asked_for,
+    on_node,
+    whereabouts,
+)
+from synod.planner.whatif.dry_run import Rehearsal, say, settle
+from synod.planner.whatif.remedies import Remedy
+
+GUESSES_MAX: Final = 30
+"""Plans of the whole cluster that the first answer may cost, however large it is. Most take two or three."""
+TRIALS_MAX: Final = 1000
+"""Plans that one question may cost in all: enough for every subset of nine changes."""
+ROWS_MAX: Final = 200_000
+"""Units times nodes times plans: fewer plans in a large cluster, where each takes longer."""
+SITES_MAX: Final = 8
+"""Nodes that are tried for one unit: those where the least is in the way. Of a hundred drained nodes one is
+as good as another, and each would be tried before any two.
+"""
+
+Chosen = tuple[Remedy, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Counterfactual:
+    """Where a unit would run, and what would have to be otherwise; nothing, where it runs or is about to."""
+
+    node: NodeName
+    remedies: Chosen
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """What was found, if anything."""
+
+    found: Counterfactual | None
+    is_proved: bool
+    """Whether all that would be less was tried."""
+
+
+def counterfactual(rehearsal: Rehearsal, unit: UnitName, node: NodeName | None = None) -> Answer:
+    """Find what would let a unit run on a node, or on any on which it does not."""
+    search = _Search(rehearsal, unit, [node] if node is not None else [])
+    return search.prove(search.guess())
+
+
+class _Search:
+    """One question, and what was tried to answer it."""
+
+    def __init__(self, rehearsal: Rehearsal, unit: UnitName, sites: Sequence[NodeName]) -> None:
+        self._rehearsal = rehearsal
+        self._unit = unit
+        self._sites = sites
+        self._tried: dict[Chosen, None] = {}
+        self._known: dict[Remedy, int] = {}
+        """All that would lift something in the way, numbered as it was found. It is done in this order: who
+        moves a unit to a node has to let it run there first.
+        """
+
+    def guess(self) -> Counterfactual | None:
+        """Follow the obstacles to an answer, which is nearly always the least."""
+        queue: list[tuple[int, int, int, Chosen]] = [(0, 0, 0, ())]
+        turns = count(1)
+        while queue and len(self._tried) < GUESSES_MAX:
+            *_, chosen = heappop(queue)
+            state = self._attempt(chosen) if chosen not in self._tried else None
+            if state is None:
+                continue
+            self._sites = self._sites or _targets(state, self._unit)
+            stuck = find_stuck(state, self._unit, self._sites)
+            if stuck is None:
+                return self._found(state, chosen)
+            size, effort = _cost(chosen)
+            for number, more, remedy in self._next(state, stuck):
+                longer = self._note((*chosen, remedy))
+                heappush(queue, (size + number, effort + more, next(turns), longer))
+        return None
+
+    def prove(self, found: Counterfactual | None) -> Answer:
+        """Try all that would be less than what was found, and take that instead."""
+        state = self._rehearsal.state
+        trials = min(TRIALS_MAX, ROWS_MAX // max(len(state.rows) * len(state.nodes), 1))
+        for chosen in self._sets():
+            if found is not None and len(chosen) > len(found.remedies):
+                break
+            if chosen in self._tried or (found is not None and _cost(chosen) >= _cost(found.remedies)):
+                continue
+            if len(self._tried) >= max(trials, GUESSES_MAX):
+                return Answer(found=found, is_proved=False)
+            after = self._attempt(chosen)
+            if after is not None and find_stuck(after, self._unit, self._sites) is None:
+                found = self._found(after, chosen)
+        return Answer(found=found, is_proved=True)
+
+    def _sets(self) -> Iterator[Chosen]:
+        """Yield the sets of changes that may do, by size: each has all that a site needs in any case."""
+        known, needs = list(self._known), dict.fromkeys(self._needs())
+        for size in range(len(self._known) + 1):
+            for need in needs:
+                others = [remedy for remedy in known if remedy not in need]
+                for more in combinations(others, size - len(need)) if size >= len(need) else ():
+                    yield self._note((*need, *more))
+
+    def _needs(self) -> Iterator[Chosen]:
+        """Yield for each site what nothing else can take the place of; of a hopeless one nothing."""
+        state = self._rehearsal.state
+        row = state.rows.get(self._unit)
+        if row is None or adoption.differing(row, state.specs):
+            yield ()  # another annotation may count once more nodes are online
+            return
+        for name in self._sites:
+            obstacles = list(by_itself(state, self._unit, name))
+            if all(obstacles):
+                yield self._note(remedy for (remedy,) in obstacles)
+
+    def _note(self, remedies: Iterable[Remedy]) -> Chosen:
+        """Keep changes in mind, and return them in the order in which they are made."""
+        changes = dict.fromkeys(remedies)
+        for remedy in changes:
+            self._known.setdefault(remedy, len(self._known))
+        return tuple(sorted(changes, key=self._known.__getitem__))
+
+    def _attempt(self, chosen: Chosen) -> ClusterState | None:
+        self._tried[chosen] = None
+        return attempt(self._rehearsal, chosen)
+
+    def _found(self, state: ClusterState, chosen: Chosen) -> Counterfactual:
+        return Counterfactual(node=_places(state, self._unit, self._sites)[0], remedies=chosen)
+
+    def _next(self, state: ClusterState, unit: UnitName) -> Iterator[tuple[int, int, Remedy]]:
+        """Yield what removes one obstacle on each site, with the least number and effort of all it takes."""
+        row, general = state.rows.get(unit), list(everywhere(state, unit))
+        if row is None or not all(general):
+            return
+        before = self._rehearsal.state.rows[unit]
+        table = Board(state, whereabouts(state, unit)).weigh(row)
+        found: list[tuple[bool, int, int, list[Ways]]] = []
+        for name in sorted(
+            self._sites if unit == self._unit else _present(state),
+            key=lambda name: (-table[name].wishes, name),
+        ):
+            obstacles = [*general, *on_node(state, unit, name)]
+            if before.grants or not obstacles:  # what ran before anything was changed has to be sent
+                obstacles += at_home(state, unit, name)
+            if obstacles:
+                found.append((not all(obstacles), *_least(filter(None, obstacles)), obstacles))
+        for is_hopeless, _, _, obstacles in sorted(found, key=lambda one: one[:3])[:SITES_MAX]:
+            self._note(remedy for ways in obstacles for remedy in ways)
+            first, *others = obstacles
+            for remedy in first if not is_hopeless else ():
+                number, effort = _least(ways for ways in others if remedy not in ways)
+                yield number + 1, effort + remedy.effort, remedy
+
+
+def attempt(rehearsal: Rehearsal, remedies: Iterable[Remedy]) -> ClusterState | None:
+    """Return what the cluster comes to with these changes; None if one is refused, or it never rests."""
+    state = rehearsal.copy()
+    for remedy in remedies:
+        if any(say(state, command).refusal for command in remedy.commands(state)):
+            return None
+    return state if settle(state) else None
+
+
+def find_stuck(
+    state: ClusterState, unit: UnitName, sites: Sequence[NodeName], path: tuple[UnitName, ...] = ()
+) -> UnitName | None:
+    """Name the unit that has no place: this one, or one that it needs; None when it can run on a site."""
+    row = state.rows.get(unit)
+    if row is None or row.spec is None or not is_asked_for(state, row):
+        return unit
+    way, nodes = (*path, unit), _present(state)
+    below = {name: find_stuck(state, name, nodes, way) for name in row.spec.needed if name not in way}
+    choice = [find_stuck(state, name, nodes, way) for name in row.spec.requires_any if name not in way]
+    stuck = next((name for name in below.values() if name is not None), None)
+    if stuck is None and choice and None not in choice:
+        stuck = choice[0]
+    return stuck or (None if _places(state, unit, sites) else unit)
+
+
+def _targets(state: ClusterState, unit: UnitName) -> list[NodeName]:
+    """List the nodes that would be news: all of them for a unit that does not run, else the others."""
+    nodes = _present(state)
+    if find_stuck(state, unit, nodes) is not None:
+        return nodes
+    homes = _places(state, unit, nodes)
+    return [name for name in nodes if name not in homes]
+
+
+def _present(state: ClusterState) -> list[NodeName]:
+    return [name for name, node in sorted(state.nodes.items()) if node.state is not NodeState.LEFT]
+
+
+def _places(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> list[NodeName]:
+    """List the sites on which a unit runs, or is to."""
+    row = state.rows[unit]
+    online = [state.nodes[name] for name in sites if state.nodes[name].state is NodeState.ONLINE]
+    if row.spec is None or row.spec.is_exclusive:
+        return [node.name for node in online if row.grant_on(node.name) is not None]
+    return [
+        node.name
+        for node in online
+        if state.specs.is_same(row.reports.get(node.name, ""), row.spec) and not barred(row.spec, node)
+    ]
+
+
+def _cost(chosen: Chosen) -> tuple[int, int]:
+    """Return how many changes these are, and what effort."""
+    return len(chosen), sum(remedy.effort for remedy in chosen)
+
+
+def _least(obstacles: Iterable[Ways]) -> tuple[int, int]:
+    """Return how many remedies it takes at least, and what effort: one for each that shares none."""
+    number, effort, seen = 0, 0, dict[Remedy, None]()
+    for ways in obstacles:
+        if not any(remedy in seen for remedy in ways):
+            number, effort = number + 1, effort + min(remedy.effort for remedy in ways)
+        seen |= dict.fromkeys(ways)
+    return number, effort

@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""For how long units are down that are restarted or moved, with those that go down for their sake.
+
+A unit stops when all is down that needs it, and starts when all is up that it needs, so who needs it is down
+for longer than it is. How long each takes is for others to find out; where one part is not known, the whole
+is not known either. What the cluster itself takes, some commits, is left out.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import Usec
+from synod.model.state import ClusterState
+from synod.planner.whatif.rollout import Action, Outcome, companions
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Span:
+    """A time in microseconds."""
+
+    usec: Usec
+    is_measured: bool
+    """Whether it took so long the last time; else it takes no longer, as timeouts see to."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Times:
+    """How long a unit takes to go down and to come up; None: nobody knows, and nothing limits it."""
+
+    stop: Span | None
+    start: Span | None
+
+
+_AT_ONCE: Final = Span(usec=Usec(0), is_measured=True)
+_UNKNOWN: Final = Times(stop=None, start=None)
+
+
+def downtimes(
+    state: ClusterState, outcomes: Sequence[Outcome], times: Mapping[UnitName, Times]
+) -> dict[UnitName, Span | None]:
+    """Reckon for each unit that goes down and comes back."""
+    units = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
+    reckoner = _Reckoner(state, units, times)
+    return {unit: reckoner.down(unit) for unit in units}
+
+
+class _Reckoner:
+    """What is known of units that go down together; a circle of them is cut where it is entered."""
+
+    def __init__(
+        self, state: ClusterState, units: Sequence[UnitName], times: Mapping[UnitName, Times]
+    ) -> None:
+        self._times = {unit: times.get(unit, _UNKNOWN) for unit in units}
+        self._users = {unit: [name for name in companions(state, unit) if name in units] for unit in units}
+        self._waits: dict[UnitName, Span | None] = {}
+        self._downs: dict[UnitName, Span | None] = {}
+
+    def down(self, unit: UnitName) -> Span | None:
+        """Say how long it takes from the stop of a unit until it is up."""
+        if unit not in self._downs:
+            self._downs[unit] = _AT_ONCE
+            providers = [name for name, users in self._users.items() if unit in users]
+            ends = [_sum(self._wait(name), self.down(name)) for name in providers]
+            rests = [self._times[unit].stop, *(_minus(end, self._wait(unit)) for end in ends)]
+            self._downs[unit] = _sum(_longest(rests), self._times[unit].start)
+        return self._downs[unit]
+
+    def _wait(self, unit: UnitName) -> Span | None:
+        """Say how long after the first stop of all a unit is stopped: when its users are down."""
+        if unit not in self._waits:
+            self._waits[unit] = _AT_ONCE
+            ends = [_sum(self._wait(name), self._times[name].stop) for name in self._users[unit]]
+            self._waits[unit] = _longest([_AT_ONCE, *ends])
+        return self._waits[unit]
+
+
+def _sum(one: Span | None, other: Span | None) -> Span | None:
+    if one is None or other is None:
+        return None
+    return Span(usec=Usec(one.usec + other.usec), is_measured=one.is_measured and other.is_measured)
+
+
+def _minus(one: Span | None, other: Span | None) -> Span | None:
+    return _sum(one, Span(usec=Usec(-other.usec), is_measured=other.is_measured) if other else None)
+
+
+def _longest(spans: Sequence[Span | None]) -> Span | None:
+    known = [span for span in spans if span is not None]
+    if len(known) < len(spans):
+        return None
+    return Span(usec=max(span.usec for span in known), is_measured=all(span.is_measured for span in known))

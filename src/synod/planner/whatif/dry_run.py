@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What would come of it: commands on a copy of the state, and all that the leader would plan after them.
+
+Decides nothing itself: the log's own rules apply the commands, the leader's own planner plans. Time and
+failures are left out: who is to stop a unit has done so at once.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from synod.model.commands import Command, Desired, Ending, NodeState, Observation, Observe, Release
+from synod.model.snapshot import decode_state, encode_state
+from synod.model.state import Change, ClusterState
+from synod.model.unit_state import UP_STATES
+from synod.planner.units.plan import Decision, as_command, concerned, decide
+
+ROUNDS_MAX: Final = 100
+"""Plans after which a cluster is said not to come to rest; few take more than three."""
+
+
+class Rehearsal:
+    """A cluster at rest, to try things on: each attempt begins with the same state.
+
+    Raises:
+        MalformedError: the image is none of encode_state().
+    """
+
+    def __init__(self, image: bytes) -> None:
+        self.state = decode_state(image)
+        """To be looked at only."""
+        settle(self.state)
+        self._image = encode_state(self.state)
+
+    def copy(self) -> ClusterState:
+        """Return a state that may be changed."""
+        return decode_state(self._image, known=self.state.specs)
+
+
+def say(state: ClusterState, command: Command) -> Change:
+    """Apply a command as the next entry of the log."""
+    return state.apply(command, state.applied + 1)
+
+
+def settle(state: ClusterState, taken: list[Decision] | None = None) -> bool:
+    """Bring a state to where the leader would; return whether it comes to rest there.
+
+    The decisions on the way are added to ``taken``.
+    """
+    units = list(state.rows)
+    for _ in range(ROUNDS_MAX):
+        decisions = decide(state, units)
+        if taken is not None:
+            taken += decisions
+        order = as_command(state, decisions)
+        changes = [say(state, order)] if order is not None else []
+        changes += [say(state, proof) for proof in list(proofs(state))]
+        if not changes:
+            return True
+        units = concerned(state, [unit for change in changes for unit in change.units])
+    return False
+
+
+def proofs(state: ClusterState) -> Iterator[Release | Observe]:
+    """Yield what the holders of grants are about to say: that nothing runs of what is to stop.
+
+    And that what is to relieve others is up.
+    """
+    for row in state.rows.values():
+        for grant in row.grants.values():
+            holder = state.nodes[grant.node].state
+            is_over = grant.is_revoked or row.desired is not Desired.STARTED or holder is NodeState.LEAVING
+            if is_over and holder in (NodeState.ONLINE, NodeState.LEAVING):
+                yield Release(
+                    unit=row.unit, node=grant.node, epoch=grant.epoch, ending=Ending.STOPPED, was_up=True
+                )
+            is_starting = grant.relieves is not None and row.observed.get(grant.node) not in UP_STATES
+            if is_starting and not is_over and holder is NodeState.ONLINE:
+                up = Observation(unit=row.unit, active=UP_STATES[0])
+                yield Observe(node=grant.node, observations=(up,))

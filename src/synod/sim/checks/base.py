@@ -1,0 +1,379 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What must hold at every moment of every run (architecture, section 5). Knows nothing of faults.
+
+A checker looks at what happened: states of units, processes, entries on disks. What may excuse a state is
+something that can be seen as well, such as a provider that crashed or a hold that timed out.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from synod.base.ids import Index, NodeName, Term, UnitName
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.context.view import EPOCH_NONE
+from synod.engine.protocol.effects import Effect
+from synod.log.protocol.effects import Persist, Role
+from synod.log.protocol.entries import Entry, ReqId
+from synod.model.commands import NodeState, decode_command
+from synod.model.placement import Share
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+from synod.model.unit_state import DOWN_STATES, hold_of
+from synod.sim.core.clock import Clock
+from synod.sim.core.violation import ViolationError
+from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import UnitFile, gates_of
+
+NEWS_USEC: Final = 10 * USEC_PER_SEC
+"""How long the news of a lost provider may take to reach everyone: silence, an election, silence again."""
+STILL_USEC: Final = 500 * USEC_PER_MSEC
+"""A node that has not done anything for this long stood still: it knows nothing of that time."""
+ANSWER_USEC: Final = 100 * USEC_PER_MSEC
+"""How long the answer to a hold, and what PID 1 does with it, may take."""
+
+
+Machines = Mapping[NodeName, Machine]
+
+
+def is_active(machine: Machine, unit: UnitName) -> bool:
+    """Whether a unit does its work on a machine."""
+    return machine.is_on and machine.services.show(unit).active == "active"
+
+
+def is_down(machine: Machine, unit: UnitName) -> bool:
+    """Whether a unit has ended on a machine, whatever processes it has left there."""
+    return machine.services.show(unit).active in DOWN_STATES
+
+
+def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:
+    """Whether as many instances are up as a unit asks for; its conditions are on the names of nodes."""
+    share = spec.share_of(provider) or Share(unit=provider)
+    up = [name for name, machine in machines.items() if is_active(machine, provider)]
+    return share.count <= sum(all(one.holds(name) for one in share.where) for name in up)
+
+
+class Checker:
+    """Watches; the base class of all that watch one thing."""
+
+    def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
+        """Look at a node after a step."""
+
+    def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
+        """Look at a change of ActiveState."""
+
+    def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
+        """Look at the first process of a unit, or at the end of the last one."""
+
+    def opened(self, machine: Machine, unit: UnitName) -> None:
+        """Look at a gate that was opened."""
+
+
+class CopiesChecker(Checker):
+    """I1: never more copies of an exclusive unit than Instances= allows, counting every live process."""
+
+    def __init__(self, machines: Machines) -> None:
+        self._machines = machines
+
+    def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
+        """Count the copies when there is one more."""
+        spec = machine.specs.get(unit)
+        if not is_populated or spec is None or spec.instances is None:
+            return
+        desk = machine.agent.node.desk if machine.agent is not None else None
+        read = desk.specs.get(unit) if desk is not None else None
+        is_old = read is not None and read.instances != spec.instances
+        if is_old or (desk is not None and not desk.is_told(unit)):
+            return  # the annotation was changed a moment ago, while the start was on its way
+        if desk is None and gates_of(machine.run).get(unit) == EPOCH_NONE:
+            return  # and here after the agent was stopped, which had let the unit run everywhere
+        copies = [
+            name
+            for name, other in self._machines.items()
+            if other.is_on and not other.is_forged and other.services.show(unit).is_populated
+        ]
+        # Each of them may be moving, and run on two nodes meanwhile.
+        if len(copies) > spec.instances * (2 if spec.starts_first else 1):
+            raise ViolationError(f"I1 copies: {unit} runs on {', '.join(copies)}, allowed {spec.instances}")
+
+
+class OrderChecker(Checker):
+    """I3: a dependant runs only between its provider's start and stop, wherever the two run.
+
+    I8: whatever the order, nothing starts without what it requires or is bound to.
+    """
+
+    def __init__(self, machines: Machines, clock: Clock) -> None:
+        self._machines = machines
+        self._clock = clock
+        self._crashed: dict[UnitName, int] = {}
+        self._lost: dict[tuple[NodeName, UnitName], int] = {}
+        """The same for each instance: that another one comes up brings nobody the news."""
+        self._yielded: dict[UnitName, int] = {}
+        """Units that went with their node's lease, whether others could be told or not."""
+        self._done: dict[UnitName, None] = {}
+        """Units that were over when their last start was, on a node that may have been booted since."""
+        self._held: dict[tuple[NodeName, UnitName], None] = {}
+        """Units that had an active hold since they came up: only those were ever exported."""
+        self._apart: dict[tuple[NodeName, NodeName], int] = {}
+        """When a node whose lease runs out was last without a stream to another one."""
+        self._specs: dict[NodeName, dict[UnitName, UnitSpec]] = {}
+        self._annotated: dict[tuple[NodeName, UnitName], int] = {}
+        """When a node got an annotation of a unit that it had not."""
+        self._asked: dict[tuple[NodeName, UnitName], int] = {}
+        """When a unit's hold began to ask whether it may stop."""
+        self._answered: dict[tuple[NodeName, UnitName], int] = {}
+        """When it had its answer."""
+        self._alone: dict[NodeName, int] = {}
+        """When a node was last without a quorum."""
+
+    def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
+        """Note new annotations, and whom a node whose lease runs out cannot reach."""
+        known = self._specs.get(machine.name, {})
+        if known is not machine.specs:
+            news = [unit for unit in machine.specs if unit not in known]
+            self._annotated |= {(machine.name, unit): self._clock.now for unit in news}
+            self._specs[machine.name] = machine.specs
+        if machine.agent is not None and not machine.agent.node.ledger.quorate:
+            self._alone[machine.name] = self._clock.now
+        desk = machine.agent.node.desk if machine.agent is not None else None
+        if desk is not None and desk.is_cut_off and any(map(desk.yields, machine.specs)):
+            for other in self._machines:
+                if other != machine.name and other not in desk.connected:
+                    self._apart[machine.name, other] = self._clock.now
+
+    def _is_out_of_reach(
+        self, machine: Machine, unit: UnitName, other: Machine, dependant: UnitName
+    ) -> bool:
+        """Whether a node could not wait for another one: it has to stop before its fuse fires.
+
+        What was granted since it was cut off it does not know. After the answer the unit may have waited for
+        others that stop before it.
+        """
+        node = machine.agent.node if machine.agent is not None else None
+        if node is None:
+            return False
+        spec, row = other.specs[dependant], node.state.rows.get(dependant)
+        is_known = row is not None and (not spec.is_exclusive or row.grant_on(other.name) is not None)
+        was_apart = self._apart.get((machine.name, other.name), -ANSWER_USEC)
+        place = node.state.nodes.get(other.name)
+        if not spec.is_exclusive and place is not None and place.state is NodeState.FENCED:
+            return True  # its lease is over, and what needs none may run on there for ever
+        could_not_wait = was_apart + ANSWER_USEC > self._answered[machine.name, unit]
+        return could_not_wait or (node.desk.yields(unit) and not is_known)
+
+    def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
+        """Look for the providers of what starts, and note what crashes."""
+        if not is_populated:  # also of a unit whose annotation is gone here: elsewhere it may be a provider
+            if machine.services.show(unit).active != "deactivating":
+                self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
+            return
+        spec = machine.specs.get(unit)
+        if spec is None:
+            return
+        for provider in spec.needed:
+            is_up = has_share(self._machines, spec, provider)
+            is_up = is_up or (provider in spec.requires and self._is_over(provider))
+            if not is_up and not self._may_be_unknown(machine, provider):
+                law, meant = "I3" if provider in spec.after else "I8", spec.share_of(provider) or provider
+                raise ViolationError(
+                    f"{law} start: {unit} starts on {machine.name} while {meant} is up nowhere"
+                )
+        lacking = [name for name in spec.requires_any if not has_share(self._machines, spec, name)]
+        is_alone = bool(lacking) and len(lacking) == len(spec.requires_any)
+        if is_alone and not any(self._may_be_unknown(machine, name) for name in lacking):
+            raise ViolationError(f"I8 start: {unit} starts on {machine.name} without any of its providers")
+
+    def _is_over(self, provider: UnitName) -> bool:
+        """Whether a provider that is never active has done its work, or was skipped."""
+        seen = [machine.services.show(provider) for machine in self._machines.values()]
+        return provider in self._done or any(one.was_skipped for one in seen)
+
+    def _note(self, machine: Machine, unit: UnitName, new: str) -> bool:
+        """Keep what may excuse; return whether the unit had a hold."""
+        if new == "activating":
+            self._done.pop(unit, None)
+        elif new == "inactive" and machine.services.show(unit).has_worked:
+            self._done[unit] = None
+        if new == "active":
+            self._crashed.pop(unit, None)
+            self._lost.pop((machine.name, unit), None)
+            self._yielded.pop(unit, None)
+            if unit.startswith("synod-hold@"):
+                self._held[machine.name, UnitFile(unit=unit).subject] = None
+        was_held = (machine.name, unit) in self._held
+        if new in ("inactive", "failed"):
+            self._held.pop((machine.name, unit), None)
+        if unit.startswith("synod-hold@"):
+            times = self._asked if new == "deactivating" else self._answered  # or when it came up
+            times[machine.name, UnitFile(unit=unit).subject] = self._clock.now
+        return was_held
+
+    def _may_be_unknown(self, machine: Machine, provider: UnitName) -> bool:
+        """Whether a node may not have heard of a provider's end, lately or while it was cut off.
+
+        That is a crash, or a stop for which its node could not wait. An agent that stands still hears
+        nothing; the fuse or the agent's own watchdog puts an end to that.
+        """
+        if machine.agent is not None and machine.agent.is_frozen:
+            return True
+        ends = [known[provider] for known in (self._crashed, self._yielded) if provider in known]
+        if not ends:
+            return False
+        node = machine.agent.node if machine.agent is not None else None
+        is_cut_off = node is None or not node.ledger.quorate or not node.desk.is_settled
+        is_just_back = self._alone.get(machine.name, -STILL_USEC) + STILL_USEC > self._clock.now
+        return is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now
+
+    def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
+        """Look for the dependants of what stops by a job."""
+        was_held = self._note(machine, unit, new)
+        if old != "active" or new == "active":
+            return
+        if unit not in machine.specs:  # elsewhere it may still be a provider
+            if machine.agent is not None and machine.agent.node.desk.yields(unit):
+                self._yielded[unit] = self._clock.now
+            return
+        if new != "deactivating":
+            self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
+            return
+        if machine.agent is not None and machine.agent.node.desk.yields(unit):
+            self._yielded[unit] = self._clock.now
+            if any(node == machine.name for node, _ in self._lately_apart()):
+                self._lost[machine.name, unit] = self._clock.now
+        hold = machine.services.show(hold_of(unit))
+        # A restart typed while a stop waits makes PID 1 cancel the hold's stop job and pass it by.
+        is_forced = hold.result == "timeout" or hold.active == "deactivating"
+        if is_forced:
+            self._crashed[unit] = self._clock.now  # who did not answer has not heard of it
+        if is_forced or not was_held or any(is_active(other, unit) for other in self._machines.values()):
+            return
+        self._look_for_dependants(machine, unit)
+
+    def _lately_apart(self) -> list[tuple[NodeName, NodeName]]:
+        return [pair for pair, at in self._apart.items() if at + ANSWER_USEC > self._clock.now]
+
+    def _look_for_dependants(self, machine: Machine, unit: UnitName) -> None:
+        has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
+        last_lost = max(self._lost.get((name, unit), -NEWS_USEC) for name in self._machines)
+        if has_others and last_lost + NEWS_USEC > self._clock.now:
+            return  # another instance was to carry the dependants
+        for other in self._machines.values():
+            for name, spec in other.specs.items():
+                is_running = other.is_on and other.services.show(name).is_populated
+                # As on one node, a dependency that comes while its provider's stop waits changes nothing.
+                is_late = self._annotated[other.name, name] > self._asked.get((machine.name, unit), 0)
+                # Who has to stop before the fuse fires waits for units, like PID 1, not for what they leave.
+                is_left_over = other is machine and unit in self._yielded and is_down(other, name)
+                is_left_over = is_left_over or (other is machine and _has_resisted(machine, name))
+                is_excused = is_late or is_left_over or self._is_out_of_reach(machine, unit, other, name)
+                if is_running and not is_excused and self._stands_on(spec, unit):
+                    raise ViolationError(
+                        f"I3 stop: {unit} stops on {machine.name} while {name} runs on {other.name}"
+                    )
+
+    def _stands_on(self, spec: UnitSpec, provider: UnitName) -> bool:
+        """Whether a unit comes after a provider that it needs, or after the last one of its choice."""
+        if provider not in spec.after or provider in spec.needed:
+            return provider in spec.after
+        others = [(node, name) for node in self._machines for name in spec.requires_any if name != provider]
+        return provider in spec.requires_any and not any(
+            is_active(self._machines[node], name)
+            or self._lost.get((node, name), -NEWS_USEC) + NEWS_USEC > self._clock.now
+            for node, name in others
+        )
+
+
+def _has_resisted(machine: Machine, unit: UnitName) -> bool:
+    """Whether a unit runs on after its stop job in a shutdown, with which PID 1 goes on as on one node."""
+    seen = machine.services.show(unit)
+    return machine.is_going_down and seen.active == "active" and seen.job != "stop"
+
+
+@dataclass(slots=True)
+class _Image:
+    """One node's log as it asked for it to be written."""
+
+    life: tuple[int, int] = (0, 0)
+    commit: int = 0
+    term: int = 0
+    entries: dict[Index, Entry] = field(default_factory=dict)
+    """By index; a snapshot has taken the place of others."""
+
+
+class LogChecker(Checker):
+    """I5 to I7: one leader per term, one order, nothing committed is lost, nothing commits in a minority."""
+
+    def __init__(self, machines: Machines) -> None:
+        self._machines = machines
+        self._images: dict[NodeName, _Image] = {}
+        self._leaders: dict[Term, NodeName] = {}
+        self._written: dict[tuple[int, int], Entry] = {}
+        self.committed: list[Entry] = []
+        self.installed = 0
+        """Snapshots that took the place of a running node's state."""
+
+    def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
+        """Look at what a node's log did."""
+        agent = machine.agent
+        if agent is None:
+            return
+        image = self._images.get(machine.name)
+        life = (machine.boots, agent.node.desk.agent)
+        if image is None or image.life != life:
+            stored = machine.disk.stored
+            entries = {entry.index: entry for entry in stored.entries}
+            self._images[machine.name] = image = _Image(life=life, commit=stored.base[0], entries=entries)
+        for effect in effects:
+            if isinstance(effect, Persist):
+                self._persist(machine, image, effect)
+        ledger = agent.node.ledger
+        if ledger.term < image.term or ledger.commit_index < image.commit:
+            raise ViolationError(f"log: {machine.name} went back in term or commit")
+        image.term = ledger.term
+        if (
+            ledger.role is Role.LEADER
+            and self._leaders.setdefault(ledger.term, machine.name) != machine.name
+        ):
+            raise ViolationError(
+                f"election safety: {self._leaders[ledger.term]} and {machine.name} in {ledger.term}"
+            )
+        if ledger.commit_index > image.commit and ledger.voters:  # else none of the nodes keeps the log
+            self._commit(machine, image, ledger.commit_index, ledger.voters)
+
+    def _persist(self, machine: Machine, image: _Image, persist: Persist) -> None:
+        for entry in persist.entries:
+            image.entries[entry.index] = entry
+            if self._written.setdefault((entry.index, entry.term), entry) != entry:
+                raise ViolationError(f"log matching: {machine.name} writes another entry {entry.index}")
+
+    def _commit(self, machine: Machine, image: _Image, commit: int, voters: tuple[NodeName, ...]) -> None:
+        base, _ = machine.disk.stored.base
+        if image.commit < base:
+            self.installed += 1
+            if base > len(self.committed):
+                raise ViolationError(f"I6 lost: {machine.name} has a snapshot of what nobody committed")
+        for index in range(max(image.commit, base) + 1, commit + 1):
+            entry = image.entries[Index(index)]
+            if index <= len(self.committed):
+                if self.committed[index - 1] != entry:
+                    raise ViolationError(f"I6 lost: {machine.name} committed another entry {index}")
+                continue
+            holders = [
+                name for name in voters if self._machines[name].disk.stored.holds(entry.index, entry.term)
+            ]
+            if 2 * len(holders) <= len(voters):
+                raise ViolationError(
+                    f"I7 minority: {machine.name} committed {entry.index} of {voters}, durable on {holders}"
+                )
+            self.committed.append(entry)
+        image.commit = commit
+
+    def replay(self, last: int | None = None) -> ClusterState:
+        """Return what the committed entries make, applied from the first one, to the ``last`` or all."""
+        state, known = ClusterState(), dict[ReqId, None]()
+        for entry in self.committed[:last]:
+            if entry.req is not None and entry.req not in known:
+                known[entry.req] = None
+                state.apply(decode_command(entry.payload), entry.index)
+        return state

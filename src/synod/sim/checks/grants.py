@@ -1,0 +1,216 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What must hold of exclusive units at every moment (architecture, I1 and I2; safety sections 2 and 3).
+
+The simulated world knows the truth: which processes live, on nodes that are cut off and on those not yet
+reset as well. The log says who may run them. The two are compared whenever either changes.
+
+What must hold of wishes (safety section 6): somebody's word, and never over a newer one.
+"""
+
+from synod.base.ids import NodeName, UnitName
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.effects import Effect
+from synod.log.protocol.entries import ReqId
+from synod.model.commands import (
+    Command,
+    Desired,
+    Fenced,
+    MoveUnit,
+    Plan,
+    Proof,
+    SetNode,
+    Wish,
+    decode_command,
+)
+from synod.model.rows import Row
+from synod.model.state import ClusterState
+from synod.sim.checks.base import Checker, LogChecker, Machines
+from synod.sim.core.violation import ViolationError
+from synod.sim.machine.machine import Machine
+from synod.sim.machine.unit_files import GRANT, LEASE
+
+
+class Words:
+    """What was said of each unit, as far as it is in the log."""
+
+    def __init__(self) -> None:
+        self.stopped: dict[UnitName, None] = {}
+        """Units that somebody has typed a stop of."""
+        self.cut_short: dict[UnitName, None] = {}
+        """Units that lost their annotation while a start waited, and no agent looked on: if it is back
+        before one does, nobody can tell that start from one that was cancelled.
+        """
+        self._newest: dict[UnitName, int] = {}
+        """The entry with the last word on each unit."""
+        self._wished: dict[UnitName, None] = {}
+        """Units of which it was said whether they are to run."""
+
+    def applied(self, command: Command, index: int, said: tuple[UnitName, ...]) -> None:
+        """Look at an entry that took effect, and said of these units what is wanted."""
+        if isinstance(command, MoveUnit):
+            self._newest[command.unit] = index
+        if not isinstance(command, Wish):
+            return
+        newest = self._newest.get(command.unit)
+        if command.only_if_absent and command.unit in self._wished:
+            raise ViolationError(f"wish: a boot overrides what was said of {command.unit} in {newest}")
+        if newest is not None and command.revision is not None and command.revision < newest:
+            raise ViolationError(
+                f"wish: what was said of {command.unit} at {command.revision} overrides the word of {newest}"
+            )
+        is_word = command.desired is Desired.STOPPED and not command.only_if_unneeded
+        is_excused = command.is_called_off and command.unit in self.cut_short
+        if is_word and not is_excused and command.unit not in self.stopped:
+            raise ViolationError(f"wish: nobody asked for a stop of {command.unit}")
+        self._newest |= dict.fromkeys(said, index)
+        self._wished |= dict.fromkeys(said)
+
+
+class GrantChecker(Checker):
+    """I1, I2: a process of an exclusive unit lives under a grant, and there are not too many of both."""
+
+    def __init__(self, machines: Machines, log: LogChecker) -> None:
+        self._machines = machines
+        self._log = log
+        self._known: dict[ReqId, None] = {}
+        self._applied = 0
+        self.state = ClusterState()
+        """What the committed entries make, at this moment."""
+        self.words = Words()
+
+    def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
+        """Look at what was committed in this step."""
+        for entry in self._log.committed[self._applied :]:
+            self._applied += 1
+            if entry.req is None or entry.req in self._known:
+                continue
+            self._known[entry.req] = None
+            command = decode_command(entry.payload)
+            self._precede(command)
+            change = self.state.apply(command, entry.index)
+            if not change.refusal:
+                self._follow(command)
+                granted = [one.unit for one in command.grants] if isinstance(command, Plan | Wish) else []
+                rows = [self.state.rows[unit] for unit in change.units if unit in self.state.rows]
+                said = tuple(row.unit for row in rows if row.revision == entry.index)
+                self.words.applied(command, entry.index, said)
+                for unit in change.units:
+                    self._count(unit, is_planned=unit in granted)
+
+    def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
+        """Look at a unit whose first process was started."""
+        if is_populated:
+            self._count(unit)
+            self._look_for_rivals(unit)
+            if self._is_exclusive(machine, unit):
+                self._look_at_fuse(machine, f"{unit} starts")
+
+    def opened(self, machine: Machine, unit: UnitName) -> None:
+        """Look at a gate that was opened."""
+        if self._is_exclusive(machine, unit):
+            self._look_at_fuse(machine, f"the gate of {unit} opens")
+
+    def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
+        """Look at a fuse that was put out."""
+        if unit == FUSE and old == "active" and self._needs_fuse(machine):
+            self._look_at_fuse(machine, "it is put out")
+
+    # Copies and grants
+
+    def _is_known(self, node: NodeName, row: Row) -> bool:
+        """Whether the log has the present annotation of a node."""
+        own, known = self._machines[node].specs.get(row.unit), row.reports.get(node)
+        return known is not None and (own is None or self.state.specs.is_same(known, own))
+
+    def _count(self, unit: UnitName, *, is_planned: bool = False) -> None:
+        row = self.state.rows.get(unit, Row(unit=unit))
+        if row.spec is None or row.spec.instances is None:
+            return
+        running = [
+            name
+            for name, machine in self._machines.items()
+            if machine.is_on and not machine.is_forged and machine.services.show(unit).is_populated
+        ]
+        granted = [grant.node for grant in row.grants.values()]
+        # What runs where it is not annotated, or ran before it was, is not the cluster's doing. Nor is what
+        # was started under an annotation that the log does not have yet.
+        excused = [name for name in running if name in row.found or not self._is_known(name, row)]
+        stray = [name for name in running if name not in granted and name not in excused]
+        if stray:
+            raise ViolationError(f"I2 grant: {unit} runs on {', '.join(stray)}, granted to {granted}")
+        if is_planned and len(row.counted) > row.spec.instances:
+            raise ViolationError(f"I1 grants: {unit} is granted to {', '.join(granted)}")
+
+    def _look_for_rivals(self, unit: UnitName) -> None:
+        """See that nothing is left of what had to go for a unit (Conflicts=)."""
+        for name in self.state.edges.conflicts.get(unit, ()):
+            row = self.state.rows.get(name, Row(unit=name))
+            if row.spec is None or (row.is_wanted and self.state.rows[unit].is_wanted):
+                continue  # of two that ran before they were annotated so, both are wanted
+            for machine in self._machines.values():
+                is_left = machine.is_on and machine.services.show(name).is_populated
+                is_ours = not row.spec.is_exclusive or row.grant_on(machine.name) is not None
+                if is_left and is_ours and not machine.is_forged:
+                    raise ViolationError(f"I1 conflict: {unit} starts while {name} runs on {machine.name}")
+
+    def _is_exclusive(self, machine: Machine, unit: UnitName) -> bool:
+        """Whether a unit is one by its file, and by what the agent has read of it, or the last one told."""
+        spec, agent, row = machine.specs.get(unit), machine.agent, self.state.rows.get(unit)
+        if agent is not None:
+            known = agent.node.desk.specs.get(unit)
+        else:
+            known = self.state.specs.by_digest.get(row.reports.get(machine.name, "")) if row else None
+        return spec is not None and spec.is_exclusive and (known is None or known.is_exclusive)
+
+    # Leases and fuses
+
+    def _precede(self, command: Command) -> None:
+        """Look at what must be true when an entry takes effect."""
+        if isinstance(command, Fenced) and command.proof is Proof.LEASE:
+            self._look_at_lease(command)
+
+    def _look_at_lease(self, command: Fenced) -> None:
+        row, machine = self.state.nodes.get(command.node), self._machines[command.node]
+        is_void = row is None or row.boot != command.boot or row.since != command.since
+        if is_void or machine.agent is None or machine.boot != command.boot:
+            return
+        lease = machine.agent.node.lease
+        age = lease.age_at(machine.clock.now)
+        if age is not None and age < lease.usual.of(row).lease:
+            raise ViolationError(f"I2 lease: {command.node} is fenced {age} us into its lease")
+
+    def _follow(self, command: Command) -> None:
+        """Look at what an entry has changed."""
+        if isinstance(command, SetNode) and command.has_fuse:
+            machine = self._machines[command.node]
+            agent = machine.agent
+            # While a promise was on its way an annotation may have come to limit what runs there: its agent
+            # knows, and lights the fuse with the next lease.
+            is_known = agent is not None and not agent.is_frozen and not agent.node.desk.is_guarded
+            if machine.boot == command.boot and self._needs_fuse(machine) and not is_known:
+                self._look_at_fuse(machine, "it is promised")
+
+    def _needs_fuse(self, machine: Machine) -> bool:
+        """Whether an exclusive unit runs on a machine, or may start there without its agent's doing."""
+        for unit in machine.specs:
+            is_open = GRANT + unit in machine.run and LEASE in machine.run
+            is_in_question = machine.is_on and self._is_exclusive(machine, unit)
+            if is_in_question and (is_open or machine.services.show(unit).is_populated):
+                return True
+        return False
+
+    def _look_at_fuse(self, machine: Machine, occasion: str) -> None:
+        row = self.state.nodes.get(machine.name)
+        if row is None or not row.has_fuse or row.boot != machine.boot or machine.is_forged:
+            return
+        if machine.services.show(FUSE).active != "active":
+            raise ViolationError(f"I2 fuse: none burns on {machine.name} when {occasion}")
+        lease = machine.agent.node.lease if machine.agent is not None else None
+        age = lease.age_at(machine.clock.now) if lease is not None else None
+        if lease is not None and age is not None:
+            left = machine.fuse_left
+            if left > max(0, lease.usual.of(row).lease - age):  # 0: it is over, and the reset has begun
+                raise ViolationError(
+                    f"I2 fuse: {left} us are left of it on {machine.name} after {age} us of the lease, "
+                    f"when {occasion}"
+                )

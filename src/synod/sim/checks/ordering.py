@@ -1,0 +1,148 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""I3 for After= without a requirement: what is under way on one node is waited for on another.
+
+Either unit may run without the other, so only work that is going on counts, and only within the limits that
+synod-unit(5) sets under After=: it began in time to be heard of, and the two nodes were in touch all along.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import NodeName, UnitName
+from synod.base.usec import USEC_PER_MSEC
+from synod.engine.protocol.effects import Effect
+from synod.model.transaction import holder
+from synod.model.unit_state import DOWN_JOBS, hold_of, subject_of
+from synod.sim.checks.base import NEWS_USEC, STILL_USEC, Checker, Machines, is_active
+from synod.sim.core.clock import Clock
+from synod.sim.core.violation import ViolationError
+from synod.sim.machine.agent import Agent
+from synod.sim.machine.machine import Machine
+
+WAY_USEC: Final = 150 * USEC_PER_MSEC
+"""How long it may take that a node hears what the agent of another one has heard from its PID 1."""
+TOUCH_USEC: Final = 500 * USEC_PER_MSEC
+"""How long after a trouble two nodes may take to tell each other of their units."""
+
+
+@dataclass(slots=True)
+class _Peace:
+    """A time in which one agent has been at work, with a quorum and the same peers."""
+
+    agent: Agent
+    peers: frozenset[NodeName]
+    since: int
+    until: int
+
+
+class SequenceChecker(Checker):
+    """I3: a stop waits for that of a later unit, and a start for that of an earlier one."""
+
+    def __init__(self, machines: Machines, clock: Clock) -> None:
+        self._machines = machines
+        self._clock = clock
+        self._peace: dict[NodeName, _Peace] = {}
+        self._moved_at: dict[tuple[NodeName, UnitName], int] = {}
+        self._asked_at: dict[tuple[NodeName, UnitName], int] = {}
+        """When the hold of a unit that has yet to stop began to ask."""
+        self._failed: dict[tuple[NodeName, UnitName], None] = {}
+        """What has failed since it was up: that counts also if Restart= tries again."""
+        self._ended_at: dict[UnitName, int] = {}
+
+    def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
+        """Note for how long nothing has troubled a node."""
+        agent, now, peace = machine.agent, self._clock.now, self._peace.get(machine.name)
+        if agent is None or machine.is_reexecuting or not agent.node.ledger.quorate:
+            self._peace.pop(machine.name, None)
+            return
+        desk = agent.node.desk
+        is_same = peace is not None and peace.agent is agent and peace.peers == desk.connected.keys()
+        if peace and is_same and desk.is_settled and not desk.is_cut_off and now <= peace.until + STILL_USEC:
+            peace.until = now
+        else:
+            self._peace[machine.name] = _Peace(agent, frozenset(desk.connected), now, now)
+
+    def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
+        """Note when an instance ends: others may take it for up for a while."""
+        if not is_populated:
+            self._ended_at[unit] = self._clock.now
+
+    def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
+        """Look at the later units of one that stops."""
+        self._moved_at[machine.name, unit] = self._clock.now
+        if new == "failed":
+            self._failed[machine.name, unit] = None
+        elif new == "active":
+            self._failed.pop((machine.name, unit), None)
+        if unit.startswith("synod-hold@"):
+            if new == "deactivating":
+                self._asked_at[machine.name, subject_of(unit)] = self._clock.now
+            elif new != "inactive":  # it has run out of time, or is up again
+                self._asked_at.pop((machine.name, subject_of(unit)), None)
+            return
+        asked_at = self._asked_at.pop((machine.name, unit), None)
+        is_answered = asked_at is not None and machine.services.show(hold_of(unit)).is_down
+        if asked_at is not None and is_answered and (old, new) == ("active", "deactivating"):
+            self._stops(machine, unit, asked_at)
+
+    def _stops(self, machine: Machine, unit: UnitName, asked_at: int) -> None:
+        if self._is_up(unit):
+            return
+        for other in self._machines.values():
+            for name in other.specs:
+                if self._is_ordered(unit, name) and self._is_known(machine, other, name, "stop", asked_at):
+                    raise ViolationError(
+                        f"I3 stop: {unit} stops on {machine.name} before {name} has on {other.name}"
+                    )
+
+    def opened(self, machine: Machine, unit: UnitName) -> None:
+        """Look at the earlier units of one that may start."""
+        spec, now = machine.specs.get(unit), self._clock.now
+        if spec is None or not machine.services.show(unit).is_still:
+            return
+        for name in spec.after:
+            for other in self._machines.values():
+                # On its own node an open gate is not enough: the drop-in has After= as well.
+                is_under_way = other is not machine and self._is_known(machine, other, name, "start", now)
+                if is_under_way and self._is_ordered(name, unit) and self._is_to_come(machine, name):
+                    raise ViolationError(
+                        f"I3 start: {unit} may start on {machine.name} before {name} has on {other.name}"
+                    )
+
+    def _is_up(self, unit: UnitName) -> bool:
+        return any(is_active(machine, unit) for machine in self._machines.values())
+
+    def _is_to_come(self, machine: Machine, unit: UnitName) -> bool:
+        """Whether a unit is not up, has not failed, and can start; it stands for any of its instances."""
+        spec, machines = machine.specs[unit], self._machines.values()
+        was_up = self._ended_at.get(unit, -NEWS_USEC) + NEWS_USEC > self._clock.now
+        has_worked = any(one.services.show(unit).has_worked for one in machines)
+        is_done = spec.instances != 1 and (was_up or has_worked)
+        if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
+            return False
+        desk = machine.agent.node.desk if machine.agent is not None else None
+        if desk is not None and (any(desk.row(unit).lacks.values()) or holder(desk.state.rows, unit)):
+            return False  # it is stopped for want of its ticket, or with another unit
+        return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
+
+    def _is_ordered(self, earlier: UnitName, later: UnitName) -> bool:
+        """Whether all nodes say so."""
+        return all(
+            earlier in machine.specs and later in machine.specs and earlier in machine.specs[later].after
+            for machine in self._machines.values()
+        )
+
+    def _is_known(self, machine: Machine, other: Machine, unit: UnitName, verb: str, at: int) -> bool:
+        """Whether a machine could know, from a time until now, of a job that another one works on."""
+        seen, begun = other.services.show(unit), self._moved_at.get((other.name, unit), at)
+        is_stopping = seen.active == "deactivating" and seen.job in DOWN_JOBS  # else PID 1 would not wait
+        is_at_work = seen.sub == "start" if verb == "start" else is_stopping
+        if not other.is_on or not is_at_work or begun + other.news_usec + WAY_USEC > at:
+            return False
+        return self._hears(machine, other, begun) and self._hears(other, machine, begun)
+
+    def _hears(self, machine: Machine, other: Machine, since: int) -> bool:
+        peace, agent = self._peace.get(machine.name), machine.agent
+        if peace is None or agent is None or peace.agent is not agent or agent.is_frozen:
+            return False
+        return peace.since + TOUCH_USEC <= since and (other is machine or other.name in peace.peers)

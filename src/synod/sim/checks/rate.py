@@ -1,0 +1,42 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""No node runs in circles: what it asks of PID 1, and of the log, is bounded in each second.
+
+Such a loop breaks no other law, and may be over before the end of a storm, where rest is required.
+"""
+
+from collections import Counter
+from typing import Final
+
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC
+from synod.engine.protocol.effects import Effect, Look, RunJob, WriteGrant
+from synod.log.protocol.effects import Persist
+from synod.sim.checks.base import Checker
+from synod.sim.core.clock import Clock
+from synod.sim.core.violation import ViolationError
+from synod.sim.machine.machine import Machine
+
+EACH_MAX: Final = 40
+"""Of each kind, in a second, for each annotated unit."""
+
+
+class FloodChecker(Checker):
+    """Counts jobs, reads, gates and writes to the log."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self.is_excused = False
+        """For a test that forges what no machine does."""
+        self._second = 0
+        self._counts: Counter[tuple[NodeName, type]] = Counter()
+
+    def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
+        """Count what a step has asked for."""
+        for effect in effects:
+            if self.is_excused or not isinstance(effect, RunJob | Look | WriteGrant | Persist):
+                continue
+            if self._second != self._clock.now // USEC_PER_SEC:
+                self._second, self._counts = self._clock.now // USEC_PER_SEC, Counter()
+            self._counts[machine.name, type(effect)] += 1
+            if self._counts[machine.name, type(effect)] > EACH_MAX * (len(machine.specs) + 1):
+                raise ViolationError(f"flood: {machine.name} asks for {type(effect).__name__} without end")

@@ -1,0 +1,224 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""After the storm: repair everything, and require that the cluster does what was asked of it, and rests."""
+
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.dependencies.start_check import Prospect
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.node import Node
+from synod.engine.protocol.requests import Drain, PauseAll
+from synod.model import adoption
+from synod.model.commands import Desired
+from synod.model.grants import has_turn
+from synod.model.placement import Share
+from synod.model.rows import Row
+from synod.model.spec import UnitSpec
+from synod.model.state import ClusterState
+from synod.model.transaction import Wishes, holder
+from synod.model.unit_state import UP_STATES
+from synod.sim.checks.base import has_share, is_active
+from synod.sim.core.violation import StuckError, ViolationError
+from synod.sim.world import World
+
+CONVERGENCE_USEC: Final = 600 * USEC_PER_SEC
+"""Waits that may follow from each other: five units, each of which waits for one that never comes."""
+LOOK_USEC: Final = 500 * USEC_PER_MSEC
+
+
+def calm(world: World) -> None:
+    """Repair everything that is broken."""
+    world.network.heal_all()
+    world.network.reset_chance = 0.0
+    world.network.datagrams.loss_chance = 0.01
+    world.network.delay_usec = USEC_PER_MSEC
+    for machine in world.machines.values():
+        machine.disk.delay_usec = 2 * USEC_PER_MSEC
+        if machine.disk.is_broken:
+            machine.disk.is_broken = False
+            machine.kill_agent()
+        for behaviour in machine.behaviours.values():
+            behaviour.failures = 0
+        if machine.specs != world.specs:
+            machine.reload(world.specs)
+        machine.is_crash_looping = False
+        machine.devices.update(dict.fromkeys(machine.devices, "works"))
+
+
+def attend(world: World) -> None:
+    """Do what an operator does after a bad day: switch everything on, and let every node run units."""
+    for machine in world.machines.values():
+        if not machine.is_on:
+            machine.power_on()
+        elif not machine.is_agent_wanted and not machine.is_going_down:
+            machine.is_agent_wanted = True
+            machine.start_agent_later(0)
+    leader = world.leader()
+    if leader is not None and leader.agent is not None:
+        state = leader.agent.node.state
+        if state.is_paused:
+            world.synodctl(leader.name, PauseAll(is_paused=False))
+        for name, node in state.nodes.items():
+            if node.is_drained:
+                world.synodctl(leader.name, Drain(node=name, is_drained=False))
+        for row in state.rows.values():
+            cure(world, state, row)
+
+
+def cure(world: World, state: ClusterState, row: Row) -> None:
+    """Stop the copies that are too many, as the alarm of a conflict says."""
+    most = adoption.limit(row, state.nodes, state.specs)
+    if most is not None and row.found and adoption.conflict(row, state.nodes, state.specs):
+        for name in sorted(row.found)[max(0, most - len(row.counted)) :]:
+            if is_active(world.machines[name], row.unit):
+                world.systemctl(name, "stop", row.unit)
+
+
+def converge(world: World, *, rest_usec: int) -> None:
+    """Require that every unit comes to where it is wanted, and stays there for a while.
+
+    What the storm has left under way may disturb the rest once more, a fence device's late success for one.
+    """
+    until, since = world.clock.now + CONVERGENCE_USEC, world.clock.now
+    while since + rest_usec > world.clock.now:
+        attend(world)
+        world.run(LOOK_USEC)
+        reasons = unrest(world)
+        if reasons:
+            since = world.clock.now
+        if since >= until:
+            raise StuckError(f"seed {world.seed}: no rest: {'; '.join(reasons)}")
+
+
+def agree(world: World) -> None:
+    """Require that every node knows what the committed entries say, applied from the first one (I5)."""
+    state = world.log.replay()
+    for machine in world.machines.values():
+        if machine.agent is not None and machine.agent.node.state != state:
+            raise ViolationError(f"I5 replay: {machine.name} knows another state than the log says")
+
+
+def unrest(world: World) -> list[str]:
+    """Say what is not as it should be once nothing disturbs; empty when all is."""
+    leader = world.leader()
+    if leader is None or leader.agent is None:
+        return ["nobody leads"]
+    node = leader.agent.node
+    for machine in world.machines.values():
+        is_here = machine.is_agent_wanted and not machine.is_going_down
+        if not world.is_settled(machine.name) or not is_here:
+            return [f"{machine.name} is not settled"]
+        assert machine.agent is not None
+        if machine.agent.is_frozen:
+            return [f"the agent of {machine.name} stands still"]
+        if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
+            return [f"{machine.name} is busy"]
+        if is_active(machine, FUSE) and not _needs_fuse(machine.agent.node):
+            return [f"the fuse of {machine.name} burns for nothing"]
+    reasons = (_unrest_of(world, node, unit) or _untold(world, row) for unit, row in node.state.rows.items())
+    return [reason for reason in reasons if reason]
+
+
+def _needs_fuse(node: Node) -> bool:
+    """Whether a node has anything exclusive: else a loss of quorum must not reset it."""
+    desk = node.desk
+    return bool(desk.is_doomed or any(desk.is_exclusive(unit) for unit in (*node.charges, *desk.awake)))
+
+
+def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
+    row = node.state.rows[unit]
+    running = [machine.name for machine in world.machines.values() if is_active(machine, unit)]
+    if row.spec is None:
+        return ""
+    if running and row.spec.is_managed and any(row.lacks.values()):
+        return f"{unit} runs on {running} without its ticket"
+    if row.spec.is_exclusive:
+        granted = sorted(grant.node for grant in row.grants.values())
+        if any(name not in granted for name in running):
+            return f"{unit} runs on {running}, granted to {granted}"
+        if any(grant.is_revoked for grant in row.grants.values()):
+            return f"{unit} is to be given back"
+        if row.desired is not Desired.STARTED and granted:
+            return f"{unit} is not wanted and granted to {granted}"
+    if row.is_wanted:
+        verdict = node.judge.verdict(unit)
+        if verdict.prospect is Prospect.WAITING and not _hangs(world, node, unit):
+            return f"{unit} is waiting: {verdict.text}"
+        if row.spec.is_exclusive and verdict.prospect is Prospect.UP and not running:
+            return f"{unit} is said to be up and is not"
+    return ""
+
+
+def _untold(world: World, row: Row) -> str:
+    """Say where the log is wrong about a turn, or about what runs everywhere: others go by it."""
+    if has_turn(row):
+        return f"{row.unit} keeps its turn to start"
+    names = row.reports if row.spec is not None and not row.spec.is_exclusive else ()
+    for name in names:
+        if (row.observed.get(name) in UP_STATES) != is_active(world[name], row.unit):
+            return f"the log takes {row.unit} for {row.observed.get(name)} on {name}"
+    return ""
+
+
+def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
+    """Whether a unit waits for one that runs everywhere and has failed, or was stopped, where it would do.
+
+    Nobody but its own administrator starts such a unit again. The same holds of a unit that went down with
+    another one.
+    """
+    row = node.state.rows.get(unit)
+    if row is None or row.spec is None or unit in seen:
+        return False
+    if holder(node.state.rows, unit) is not None:
+        return True
+    if not row.spec.is_exclusive:
+        return not any(is_active(machine, unit) for machine in world.machines.values())
+    if any(_came_late(world, node, row, name) for name in row.spec.needed):
+        return True
+    if any(_is_short(world, node, row.spec, share) for share in row.spec.shares):
+        return True
+    choice = row.spec.requires_any
+    if choice and all(_is_out(world, node, name, (*seen, unit)) for name in choice):
+        return True
+    names = (*row.spec.needed, *row.spec.colocate_with)
+    # What is stopped for the whole cluster, and was started on another node alone, is not followed there.
+    # What is left alone goes nowhere else for the sake of one that somebody has stopped on its node.
+    is_stuck = row.is_left_alone or all(node.judge.places.refusals(unit).values())
+    stopped = [name for name in names if node.desk.row(name).desired is Desired.STOPPED]
+    if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
+        return True
+    return any(_hangs(world, node, name, (*seen, unit)) for name in names)
+
+
+def _is_out(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
+    """Whether one of a choice cannot come up, or was left out of the start because its own is refused."""
+    if node.judge.verdict(unit).prospect is Prospect.HOPELESS or _hangs(world, node, unit, seen):
+        return True
+    state = world.log.replay()  # a copy, on which the start is tried
+    is_unasked = not node.desk.row(unit).is_wanted
+    return is_unasked and bool(Wishes(state.rows, state.edges, state.applied).start(unit))
+
+
+def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
+    """Whether the instances that a unit asks for are not there, and the cluster has no more to place."""
+    row = node.desk.row(share.unit)
+    if row.spec is None or has_share(world.machines, spec, share.unit):
+        return False
+    is_full = row.spec.instances is None or len(row.grants) >= (row.kept or row.spec.instances)
+    refusals = node.judge.places.refusals(share.unit)
+    return is_full or not row.is_wanted or all(text or row.grant_on(name) for name, text in refusals.items())
+
+
+def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:
+    """Whether no node had a provider when a unit was asked for: an annotation alone starts nothing."""
+    if not row.is_wanted or node.desk.row(provider).desired is not None:
+        return False
+    then = world.log.replay(row.revision).rows.get(provider)
+    return then is None or then.spec is None
+
+
+def _is_alone(world: World, node: Node, unit: UnitName, provider: UnitName) -> bool:
+    """Whether a unit needs the instance on its own node, and that is down."""
+    places = node.readiness.beside(provider, node.state.rows[unit].spec)
+    return bool(places) and not any(is_active(world[place], provider) for place in places)

@@ -1,0 +1,2 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The basis of every simulation: virtual clock, random numbers, fault schedules, histories, traces."""

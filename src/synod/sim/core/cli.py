@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What ``python -m synod.sim`` and ``python -m synod.sim.log`` share: play a storm and tell of it."""
+
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from typing import Protocol, TypeVar
+
+from synod.sim.core import schedules
+from synod.sim.core.linearizability import UndecidedError
+from synod.sim.core.schedules import endure, parse_numbers
+
+
+class World(Protocol):
+    """What can be told of any world."""
+
+    say: Callable[[str], None] | None
+    """Called with everything that happens."""
+
+    @property
+    def steps(self) -> int:
+        """How often a node digested an event."""
+
+    @property
+    def trace(self) -> str:
+        """A digest of all that happened."""
+
+
+class Storm(schedules.Storm, Protocol):
+    """A storm that people want to hear of."""
+
+    @property
+    def world(self) -> World:
+        """Where it rages."""
+
+    def introduce(self) -> Iterator[str]:
+        """Yield what else was drawn."""
+
+    def summarise(self) -> str:
+        """Say in a few words how it went."""
+
+
+StormT = TypeVar("StormT", bound=Storm)
+
+
+def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | None], StormT],
+        play: Callable[[StormT], object]) -> int:  # fmt: skip
+    """Play the storm of a seed, or some of its deeds.
+
+    Return 0 if all held, 1 if not, 2 for a wrong call, 3 if nobody can tell. A storm that fails as a whole
+    is played again and again to find the few deeds that are to blame.
+    """
+    try:
+        seed, *some = arguments
+        storm = make(int(seed), parse_numbers(*some) if some else None)
+    except (ValueError, TypeError):
+        sys.stderr.write(f"usage: python -m {module} SEED [DEEDS], DEEDS being numbers such as 3,9-14\n")
+        return 2
+    for line in storm.introduce():
+        _tell(line)
+    for number, deed in enumerate(storm.deeds):
+        _tell(f"{number} {deed}")
+    storm.world.say = _tell
+    try:
+        failure = _failure(lambda: play(storm))
+    except UndecidedError as error:
+        _tell(describe(error))
+        return 3
+    _tell(f"seed={seed} steps={storm.world.steps} {storm.summarise()} trace={storm.world.trace}")
+    if failure is None:
+        return 0
+    _tell(failure)
+    if not some:
+        _tell("looking for the deeds that are to blame")
+        sys.stdout.flush()
+        _tell(_failure(lambda: endure(make, play, int(seed))) or "it does not fail again")
+    return 1
+
+
+def describe(error: AssertionError | UndecidedError) -> str:
+    """Say what does not hold, or is not known to, and how to see it again."""
+    return "\n".join([str(error) or type(error).__name__, *getattr(error, "__notes__", ())])
+
+
+def _failure(play: Callable[[], object]) -> str | None:
+    try:
+        play()
+    except AssertionError as error:
+        return describe(error)
+    return None
+
+
+def _tell(line: str) -> None:
+    sys.stdout.write(f"{line}\n")

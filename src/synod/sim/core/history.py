@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What clients asked of a register and what they were told, in the order in which they saw it.
+
+A history is written as JSON lines, one per operation, so that one of real nodes, or of another system, can
+be judged as well:
+
+    {"client": "n1/2", "key": "x", "call": ["write", 7], "begun": 3, "ended": 8, "answer": null}
+
+``begun`` and ``ended`` are times of any one clock, or places in one order; at the same time means
+concurrent. Without ``ended`` the outcome is unknown: the operation may take effect whenever it likes, or
+never. What has certainly failed had no effect, and is left out.
+
+What a register does when one client uses it: the law that many clients must not be able to refute.
+"""
+
+import json
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict, dataclass
+
+Value = str | int | None
+"""What a register holds and what an operation answers; JSON keeps it as it is."""
+
+Call = tuple[Value, ...]
+"""The name of an operation and its arguments."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Operation:
+    """One call of one client."""
+
+    client: str
+    key: str
+    call: Call
+    begun: int
+    ended: int | None = None
+    """None: the outcome is unknown."""
+
+    answer: Value = None
+
+    def __str__(self) -> str:
+        """Describe it for people."""
+        words = " ".join("-" if word is None else str(word) for word in self.call)
+        if self.ended is None:
+            return f"{self.client} {words}: unknown (from {self.begun})"
+        answer = "-" if self.answer is None else self.answer
+        return f"{self.client} {words}: {answer} ({self.begun} to {self.ended})"
+
+
+class Recorder:
+    """Notes operations while they happen, in one order."""
+
+    def __init__(self) -> None:
+        self._places = 0
+        self._operations: dict[int, Operation] = {}
+        self.read_at: dict[int, int] = {}
+        """Where in a log the copy was that answered a read, by the read's number, which is when it began."""
+
+    def begin(self, client: str, key: str, call: Call) -> int:
+        """Note a call; return its number, which is what the other methods ask for."""
+        place = self._next()
+        self._operations[place] = Operation(client=client, key=key, call=call, begun=place)
+        return place
+
+    def end(self, number: int, answer: Value) -> None:
+        """Note the answer."""
+        begun = self._operations[number]
+        self._operations[number] = Operation(
+            client=begun.client, key=begun.key, call=begun.call, begun=begun.begun, ended=self._next(),
+            answer=answer,
+        )  # fmt: skip
+
+    def fail(self, number: int) -> None:
+        """Note that a call had no effect and never will have one."""
+        del self._operations[number]
+
+    @property
+    def operations(self) -> list[Operation]:
+        """All but the failed ones; those without an answer so far count as unknown."""
+        return list(self._operations.values())
+
+    def _next(self) -> int:
+        self._places += 1
+        return self._places
+
+
+def write(operations: Iterable[Operation]) -> Iterator[str]:
+    """Yield the lines of a history."""
+    for operation in operations:
+        item = asdict(operation)
+        if operation.ended is None:
+            del item["ended"], item["answer"]
+        yield json.dumps(item) + "\n"
+
+
+def read(lines: Iterable[str]) -> Iterator[Operation]:
+    """Yield the operations of a history; ValueError names the line that is none."""
+    for number, line in enumerate(lines, 1):
+        try:
+            yield _operation(json.loads(line))
+        except (ValueError, TypeError) as error:
+            raise ValueError(f"line {number} is no operation: {error}") from error
+
+
+def _operation(item: object) -> Operation:
+    match item:
+        case {"client": str(client), "key": str(key), "call": [str(name), *arguments], "begun": int(begun),
+              **rest}:  # fmt: skip
+            ended, answer = rest.get("ended"), rest.get("answer")
+            if (all(isinstance(value, Value) for value in arguments) and isinstance(answer, Value)
+                    and isinstance(ended, int | None)):  # fmt: skip
+                if ended is not None and ended < begun:
+                    raise ValueError("it ended before it began")
+                return Operation(client=client, key=key, call=(name, *arguments), begun=begun, ended=ended,
+                                 answer=answer)  # fmt: skip
+    raise ValueError("something is missing, or of the wrong type")
+
+
+def specify(value: Value, call: Call) -> tuple[Value, Value]:
+    """Return what a register holds after a call, and what the call answers."""
+    match call:
+        case ("read",):
+            return value, value
+        case ("write", new):
+            return new, None
+        case ("swap", expected, new):
+            return (new, True) if value == expected else (value, False)
+    raise ValueError(f"a register has no operation {call}")

@@ -1,0 +1,107 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Deeds drawn beforehand, of which some can be left out: how a schedule that fails becomes a short one.
+
+Deeds are called by their numbers, as in ``3,9-14``. Who is left out still takes its time, so that the others
+happen when they did.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Protocol, TypeVar
+
+from synod.sim.core.linearizability import UndecidedError
+from synod.sim.core.shrinking import TRIES_MAX, shrink
+
+_NUMBERS = re.compile(r"(\d+)(?:-(\d+))?")
+
+
+class Timed(Protocol):
+    """Something that happens a while after what was before it."""
+
+    @property
+    def after_usec(self) -> int:
+        """Time since the one before."""
+
+
+class Storm(Protocol):
+    """A world and what is going to happen in it."""
+
+    @property
+    def deeds(self) -> Sequence[Timed]:
+        """All that was drawn, whether it is done or not."""
+
+
+TimedT = TypeVar("TimedT", bound=Timed)
+StormT = TypeVar("StormT", bound=Storm)
+Played = TypeVar("Played")
+
+
+def choose(deeds: Sequence[TimedT], numbers: Iterable[int] | None) -> Iterator[tuple[int, TimedT]]:
+    """Yield the deeds of these numbers, all by default, each with the time to let pass before it."""
+    chosen, waited = None if numbers is None else dict.fromkeys(numbers), 0
+    for number, deed in enumerate(deeds):
+        waited += deed.after_usec
+        if chosen is None or number in chosen:
+            yield waited, deed
+            waited = 0
+
+
+def parse_numbers(text: str) -> tuple[int, ...]:
+    """Read numbers and ranges; raise ValueError."""
+    found: list[int] = []
+    for part in text.split(",") if text != "-" else ():
+        match = _NUMBERS.fullmatch(part)
+        if match is None:
+            raise ValueError(f"'{part}' is neither a number nor a range")
+        first = int(match[1])
+        found += range(first, int(match[2] or first) + 1)
+    return tuple(found)
+
+
+def name_storm(module: str, seed: object, numbers: Sequence[int] | None) -> str:
+    """Return the command that plays a storm again, with the deeds of these numbers only."""
+    some = "" if numbers is None else f" {_format_numbers(numbers)}"
+    return f"PYTHONPATH=src /usr/bin/python3 -B -m {module} {seed}{some}"
+
+
+def _format_numbers(numbers: Sequence[int]) -> str:
+    """Write numbers in ascending order as parse_numbers() reads them; "-" for none."""
+    runs: list[list[int]] = []
+    for number in numbers:
+        if runs and runs[-1][-1] == number - 1:
+            runs[-1].append(number)
+        else:
+            runs.append([number])
+    return ",".join(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}" for run in runs) or "-"
+
+
+def endure(make: Callable[[int, Sequence[int] | None], StormT], play: Callable[[StormT], Played], seed: int,
+           tries: int = TRIES_MAX) -> Played:  # fmt: skip
+    """Play the storm of a seed; if it fails, fail with as few of its deeds as break the same law.
+
+    ``make`` gets the seed and the numbers of the deeds to be done. The name of a law is what stands before
+    the colon of an AssertionError. UndecidedError says that nobody can tell whether it failed.
+    """
+    storm = make(seed, None)
+    try:
+        return play(storm)
+    except AssertionError as error:
+        failures = [error]
+
+    def fails(numbers: Sequence[int]) -> bool:
+        try:
+            play(make(seed, numbers))
+        except AssertionError as error:
+            if _law(error) == _law(failures[0]):
+                failures.append(error)
+                return True
+        except UndecidedError:
+            pass  # neither good nor bad: the deeds that were left out are needed
+        return False
+
+    shrink(range(len(storm.deeds)), fails, tries)
+    raise failures[-1]
+
+
+def _law(error: AssertionError) -> str:
+    return str(error).partition(":")[0]

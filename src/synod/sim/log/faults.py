@@ -1,0 +1,207 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Deeds: what can happen to a log in a storm, one function each."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_MSEC
+from synod.log.protocol.events import ChangeMembership, PeerOff, Propose, TransferLeadership
+from synod.log.protocol.membership import Operation
+from synod.log.protocol.timing import BATCH_BYTES_MAX
+from synod.sim.log import repairs
+from synod.sim.log.clients import KEYS
+from synod.sim.log.host import Host
+from synod.sim.log.seeded import TIMING, SeededWorld
+
+
+@dataclass(frozen=True, slots=True)
+class Deed:
+    """One thing that happens at a moment of a run."""
+
+    after_usec: int
+    """Time since the deed before."""
+    name: str
+    node: NodeName
+    other: NodeName
+    amount: int
+    """From 0 to 999."""
+
+
+def do(world: SeededWorld, deed: Deed) -> None:
+    """Do one deed; what makes no sense at this moment is left out."""
+    host = world.hosts[deed.node]
+    world.remark(str(deed))
+    if host.is_up:
+        _DEEDS[deed.name][0](world, host, deed)
+    elif deed.amount < 300:
+        world.start(host)
+
+
+_Deed = Callable[[SeededWorld, Host, Deed], None]
+
+
+# Clients
+
+
+def _write(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.write(host, _key(deed), ("write", len(world.recorder.operations)))
+
+
+def _swap(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Write if nobody else has written since this node's copy was made."""
+    expected = world.places[host.name].clients.replica.values.get(_key(deed))
+    world.write(host, _key(deed), ("swap", expected, len(world.recorder.operations)))
+
+
+def _read(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.read(host, _key(deed))
+
+
+def _repeat(world: SeededWorld, host: Host, deed: Deed) -> None:
+    proposal = world.places[host.name].clients.repeat(deed.amount)
+    if proposal is not None:
+        world.feed(host, Propose(req=proposal[0], payload=proposal[1]))
+
+
+def _key(deed: Deed) -> str:
+    return KEYS[deed.amount % len(KEYS)]
+
+
+# Operators
+
+
+def _change(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Ask any leader for any change of the members; while a disk is damaged, to do without its node."""
+    leaders = world.leaders()
+    if repairs.is_needed(world):
+        repairs.go_on(world)
+    elif leaders:
+        operation = list(Operation)[deed.amount // 10 % len(Operation)]
+        leader = leaders[deed.amount % len(leaders)]
+        world.feed(leader, ChangeMembership(operation=operation, node=deed.other))
+
+
+def _transfer(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.feed(host, TransferLeadership(to=deed.other))
+
+
+# Machines
+
+
+def _power(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.lose_power(host)
+
+
+def _doom(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.places[host.name].is_doomed = True
+
+
+def _blackout(world: SeededWorld, host: Host, deed: Deed) -> None:
+    for other in world.hosts.values():
+        world.lose_power(other)
+        if deed.amount < 700:
+            world.start(other)
+
+
+def _fence(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Switch off the partner, if there is one; then tell this node."""
+    name = host.raft.partner
+    if name is not None:
+        world.lose_power(world.hosts[name])
+        world.reset(host, world.hosts[name])
+        world.feed(host, PeerOff(peer=name))
+
+
+def _freeze(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Let a node stand still; if its whole machine does, its clock stands still as well."""
+    place, span = world.places[host.name], (50, 200, 500, 1500)[deed.amount % 4] * USEC_PER_MSEC
+    if place.frozen_until <= world.now:
+        place.frozen_until = world.now + span
+        place.began += span if deed.amount % 3 == 0 else 0
+
+
+# Disks
+
+
+def _break(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.break_disk(host)
+
+
+def _stall(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.places[host.name].busy_until = world.now + (1 + deed.amount % 3) * TIMING.election_max
+
+
+def _rot(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Damage what is durable, if the others can do without it, and switch the node off."""
+    if repairs.can_spare(world, host):
+        world.lose_power(host)
+        host.disk.rot(world.dice)
+
+
+# Network
+
+
+def _reset(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Reset a stream, often one to a leader: then nobody knows what became of the proposals on it."""
+    leaders = world.leaders() if deed.amount % 4 else []
+    world.reset(host, leaders[0] if leaders else world.hosts[deed.other])
+
+
+def _split(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Cut the nodes into two sides, now and then in one direction only."""
+    side = [name for place, name in enumerate(world.hosts) if deed.amount >> place & 1]
+    links = [(one, other) for one in side for other in world.hosts if other not in side]
+    if deed.amount % 5:
+        links += [(other, one) for one, other in links]
+    world.cut = dict.fromkeys(links)
+
+
+def _cut(world: SeededWorld, host: Host, deed: Deed) -> None:
+    """Cut one link, which others may see both ends of, or one direction of it."""
+    world.cut[deed.node, deed.other] = None
+    if deed.amount % 3:
+        world.cut[deed.other, deed.node] = None
+
+
+def _heal(world: SeededWorld, host: Host, deed: Deed) -> None:
+    world.cut.clear()
+
+
+def _weather(world: SeededWorld, host: Host, deed: Deed) -> None:
+    set_weather(world, deed.amount)
+
+
+def set_weather(world: SeededWorld, amount: int) -> None:
+    """Let network and disks be better or worse from now on, and payloads larger or smaller."""
+    world.loss = (0.0, 0.01, 0.1)[amount % 3]
+    world.repetition = (0.0, 0.05, 0.3)[amount // 3 % 3]
+    world.delay_usec = (2, 15, 80)[amount // 9 % 3] * USEC_PER_MSEC
+    world.disk_usec = (1, 5, 50)[amount // 27 % 3] * USEC_PER_MSEC
+    world.payload_bytes = BATCH_BYTES_MAX // 2 if amount // 81 % 4 == 0 else 0
+
+
+_DEEDS: Final[dict[str, tuple[_Deed, int]]] = {
+    "write": (_write, 26),
+    "swap": (_swap, 10),
+    "read": (_read, 22),
+    "repeat": (_repeat, 3),
+    "change": (_change, 8),
+    "transfer": (_transfer, 3),
+    "power": (_power, 3),
+    "doom": (_doom, 3),
+    "blackout": (_blackout, 1),
+    "fence": (_fence, 3),
+    "freeze": (_freeze, 3),
+    "break": (_break, 1),
+    "stall": (_stall, 1),
+    "rot": (_rot, 1),
+    "reset": (_reset, 5),
+    "split": (_split, 4),
+    "cut": (_cut, 3),
+    "heal": (_heal, 9),
+    "weather": (_weather, 2),
+}
+BAG: Final = tuple(name for name, (_, weight) in _DEEDS.items() for _ in range(weight))
+"""Each name as often as it is to be drawn."""

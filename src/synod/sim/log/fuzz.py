@@ -1,0 +1,177 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Storms over a log, drawn from a seed: whatever may go wrong does, and then the log has to recover.
+
+At the end every client's history must have an order that explains it, whatever the log below did.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from synod.base.ids import Index
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.log.protocol.events import ChangeMembership
+from synod.log.protocol.membership import Operation as Change
+from synod.sim.core.clock import Dice
+from synod.sim.core.history import Operation, specify
+from synod.sim.core.linearizability import UndecidedError, check
+from synod.sim.core.schedules import choose, name_storm
+from synod.sim.core.violation import ViolationError
+from synod.sim.log import repairs
+from synod.sim.log.clients import KEYS
+from synod.sim.log.faults import BAG, Deed, do, set_weather
+from synod.sim.log.host import Host
+from synod.sim.log.seeded import SeededWorld
+
+DEEDS: Final = 100
+"""Things that happen in one storm: enough for several elections, few enough for thousands of storms."""
+
+_PAUSES_USEC: Final = (20 * USEC_PER_MSEC, 60 * USEC_PER_MSEC, 120 * USEC_PER_MSEC)
+"""Longest time between two of them, in different storms; an election takes 200 ms and more."""
+
+_PATIENCE: Final = 120
+"""How often something is tried after all faults have ended, 50 ms each time."""
+
+
+@dataclass(slots=True)
+class Storm:
+    """A world and what is going to happen in it."""
+
+    world: SeededWorld
+    deeds: list[Deed]
+    kept: Sequence[int] | None = None
+    """The numbers of the deeds that are done; None: all."""
+
+    def introduce(self) -> Iterator[str]:
+        """Yield who founds the log and who may join."""
+        for name in self.world.hosts:
+            yield f"{name} {'founds the log' if name in self.world.founders.voters else 'may join'}"
+
+    def summarise(self) -> str:
+        """Say in a few words how it went."""
+        world = self.world
+        known = sum(operation.ended is not None for operation in world.recorder.operations)
+        return (f"{world.now / USEC_PER_SEC:.3f} s, {len(world.judge.committed)} entries, "
+                f"{known} of {len(world.recorder.operations)} operations answered")
+
+
+def make_storm(seed: int, kept: Sequence[int] | None = None) -> Storm:
+    """Draw a world and a schedule, of which only some deeds are ``kept``."""
+    dice = Dice("log storm", seed)
+    voters, joiners = dice.pick((1, 2, 2, 3, 3, 3, 4, 5, 5)), dice.pick((0, 0, 1, 2))
+    names = [f"n{number + 1}" for number in range(voters + joiners)]
+    world = SeededWorld(names[:voters], names[voters:], seed)
+    set_weather(world, dice.below(1000))
+    nodes, pause_usec = list(world.hosts), dice.pick(_PAUSES_USEC)
+    deeds = [Deed(after_usec=dice.below(pause_usec), name=dice.pick(BAG), node=dice.pick(nodes),
+                  other=dice.pick(nodes), amount=dice.below(1000)) for _ in range(DEEDS)]
+    return Storm(world, deeds, kept)
+
+
+def play(storm: Storm) -> SeededWorld:
+    """Let a storm rage and calm down; AssertionError names what does not hold, and the seed."""
+    world = storm.world
+    try:
+        for host in world.hosts.values():
+            world.start(host)
+        for wait, deed in choose(storm.deeds, storm.kept):
+            world.run(wait)
+            do(world, deed)
+        _calm(world)
+        _agree(world)
+        _thin_out(world)
+        _explain(world)
+    except (AssertionError, UndecidedError) as error:
+        again = name_storm("synod.sim.log", world.seed, storm.kept)
+        error.add_note(f"at {world.now / USEC_PER_SEC:.6f} s; play it again: {again}")
+        raise
+    return world
+
+
+def _calm(world: SeededWorld) -> None:
+    """Repair everything and require that the cluster gets to work again."""
+    set_weather(world, 0)
+    world.payload_bytes = 0
+    world.cut.clear()
+    for host in world.hosts.values():
+        world.lose_power(host)
+        world.start(host)
+    for _ in range(_PATIENCE):
+        world.run(50 * USEC_PER_MSEC)
+        repairs.go_on(world)
+        if not repairs.is_needed(world) and _is_working(world):
+            return
+    raise AssertionError("liveness: nothing was committed although all faults had ended")
+
+
+def _is_working(world: SeededWorld) -> bool:
+    """Whether a leader gets something committed soon."""
+    leader = next(iter(world.leaders()), None)
+    if leader is None:
+        return False
+    req = world.write(leader, KEYS[0], ("write", len(world.recorder.operations)))
+    world.run(50 * USEC_PER_MSEC)
+    return req in world.places[leader.name].clients.replica.answers
+
+
+def _leader(world: SeededWorld) -> Host:
+    leaders = world.leaders()
+    assert leaders, "liveness: nobody leads any more"
+    return leaders[0]
+
+
+def _agree(world: SeededWorld) -> None:
+    """Require that all members hold the same, and read it."""
+    world.run(500 * USEC_PER_MSEC)
+    leader, committed = _leader(world), Index(len(world.judge.committed))
+    for name in leader.raft.voters + leader.raft.learners:
+        member = world.hosts[name]
+        assert member.raft.commit_index == leader.raft.commit_index == committed, (
+            f"liveness: {name} has {member.raft.commit_index} of {committed}")
+        assert member.raft.quorate, f"liveness: {name} hears the leader and is not quorate"
+        for key in KEYS:
+            world.read(member, key)
+    world.run(50 * USEC_PER_MSEC)
+
+
+def _thin_out(world: SeededWorld) -> None:
+    """Require that any majority of the voters is enough, also when a change of them was the last entry."""
+    leader, dice = _leader(world), world.dice
+    member = dice.pick(leader.raft.voters + leader.raft.learners)
+    operation = Change.DEMOTE if member in leader.raft.voters else Change.PROMOTE
+    world.feed(leader, ChangeMembership(operation=operation, node=member))
+    world.run(200 * USEC_PER_MSEC)
+    voters = list(leader.raft.voters)
+    for _ in range((len(voters) - 1) // 2):
+        voters.remove(dice.pick(voters))
+    for host in world.hosts.values():
+        world.lose_power(host)
+    for name in voters:
+        world.start(world.hosts[name])
+    for _ in range(_PATIENCE):
+        world.run(50 * USEC_PER_MSEC)
+        if _is_working(world):
+            return
+    raise AssertionError(f"liveness: {', '.join(voters)} are a majority, and commit nothing")
+
+
+def _explain(world: SeededWorld) -> None:
+    """Require that what clients were told has an order."""
+    refusal = check(world.recorder.operations, specify, None, _order_by_log(world))
+    if refusal is not None:
+        raise ViolationError(f"linearizability: {refusal}")
+
+
+def _order_by_log(world: SeededWorld) -> list[Operation]:
+    """Return what took effect as the log has it: a write at its entry, a read behind what it had seen."""
+    written: dict[str, int] = {}
+    for entry in world.judge.committed:
+        if entry.req is not None:
+            written.setdefault(f"{entry.req.client}/{entry.req.boot}/{entry.req.seq}", entry.index)
+    places: dict[Operation, tuple[int, bool, int]] = {}
+    for operation in world.recorder.operations:
+        is_read = operation.call == ("read",)
+        index = world.recorder.read_at.get(operation.begun) if is_read else written.get(operation.client)
+        if index is not None:
+            places[operation] = index, is_read, operation.begun
+    return sorted(places, key=places.__getitem__)

@@ -1,0 +1,408 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""One life of the agent process: feeds a node its events and carries its effects out, as synod.agent does.
+
+What it hears of PID 1 comes late and in order, and may skip states that did not last.
+"""
+
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Final, Protocol, assert_never
+
+from synod.base.ids import Index, NodeName, UnitName
+from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.engine.node import Node
+from synod.engine.protocol import effects, events
+from synod.engine.protocol.codec import decode_message, encode_message
+from synod.engine.protocol.requests import (
+    LeaveForShutdown,
+    PassReload,
+    Place,
+    ReleaseHold,
+    Request,
+    Unmanage,
+    Want,
+)
+from synod.gossip import events as gossip
+from synod.log.protocol.effects import Ask, Persist
+from synod.model.spec import UnitSpec
+from synod.model.unit_state import mirror_of
+from synod.sim.core.clock import Alarm, Dice, Timekeeper
+from synod.sim.machine.bus import REFRESH_USEC, Bus
+from synod.sim.machine.disk import Disk
+from synod.sim.machine.gossip import Gossiper
+from synod.sim.machine.network import Network
+from synod.sim.machine.pid1 import ServiceManager
+from synod.sim.machine.pid1_state import Waiter
+from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_memo
+
+FENCE_USEC: Final = 1500 * USEC_PER_MSEC
+"""What a fence device takes at most."""
+
+_FileEffect = (
+    effects.WriteGrant
+    | effects.RemoveGrant
+    | effects.WriteUp
+    | effects.RemoveUp
+    | effects.MarkStop
+    | effects.UnmarkStop
+    | effects.WriteMemo
+    | effects.WriteLease
+    | effects.RemoveLease
+)
+Replied = Callable[[int, str], None]
+Exited = Callable[[Waiter, int, str], None]
+
+_decode: Final = lru_cache(maxsize=4096)(decode_message)
+"""What goes to all peers is the same bytes, and a message once read is never changed."""
+
+
+class Machine(Protocol):
+    """The machine on which an agent runs."""
+
+    name: NodeName
+    disk: Disk
+    services: ServiceManager
+    files: UnitFiles
+    run: dict[str, int]
+    news_usec: int
+    """Longest time until the agent hears what PID 1 says; the shortest is a tenth of it."""
+
+    @property
+    def specs(self) -> dict[UnitName, UnitSpec]:
+        """The annotations in effect."""
+
+    def step(self, agent: "Agent", event: events.Event) -> tuple[effects.Effect, ...]:
+        """Let the agent's node digest an event, watched by the checkers."""
+
+    def note(self, report: effects.Report) -> None:
+        """Write a journal record."""
+
+    def left(self) -> None:
+        """Forget the log and the keys."""
+
+    ask_service: Callable[[Ask], None]
+    """Carries questions to the service that keeps the log, if one does."""
+    log_closed: Callable[[effects.LogClosed], None]
+    """Takes this node to the next log."""
+    switch_off: Callable[[NodeName], None]
+    """What a fence device that works does to its target."""
+    incarnation: str
+    is_reexecuting: bool
+    """Whether PID 1 takes no calls, and tells nothing."""
+
+    @property
+    def devices(self) -> dict[NodeName, str]:
+        """The fence devices that this machine can use, and how they behave."""
+
+    def opened(self, unit: UnitName) -> None:
+        """Note that a grant file was written."""
+
+    def feed_fuse(self, until: int) -> None:
+        """Put off the reset."""
+
+
+class Agent:
+    """A running synodd."""
+
+    def __init__(
+        self, machine: Machine, node: Node, clock: Timekeeper, dice: Dice, network: Network
+    ) -> None:
+        self.machine = machine
+        self.node = node
+        self.is_alive = True
+        self._clock = clock
+        self._dice = dice
+        self._network = network
+        self._clients: dict[int, Replied] = {}
+        self._waiters: dict[int, Waiter] = {}
+        self._client = 0
+        self._fed_until = 0
+        self.bus = Bus(machine, clock, dice, self._later, self.step, lambda: self.node.charges)
+        self._unread: dict[Waiter, Exited] = {}
+        """Waiters whose question cannot be understood before PID 1 answers."""
+        self._alarm = Alarm(
+            machine.name,
+            clock,
+            self._later,
+            lambda: self.node.deadline if self.is_alive else None,
+            lambda: self.step(events.Tick()),
+        )
+        self._gossiper = Gossiper(
+            machine.name, clock, dice.fork("gossip", node.desk.boot, node.desk.agent), network, self.step,
+            self._later,
+        )  # fmt: skip
+        self._backlog: list[Callable[[], None]] | None = None
+        """What came while the agent stands still."""
+
+    def start(self) -> None:
+        """Begin: listen, wake the log, read the units."""
+        self._network.attach(self.machine.name, self)
+        self.step(events.DevicesLoaded(targets=tuple(self.machine.devices)))
+        self.step(events.Tick())
+        self._gossip(gossip.Tick())
+        span = self.machine.files.reading_usec
+        self._later(self._dice.between(1, 30) * USEC_PER_MSEC, lambda: self.bus.begin(span))
+        self._later(REFRESH_USEC, self.bus.keep_watch)
+
+    def end(self, *, is_silent: bool) -> list[Waiter]:
+        """Die; return the waiters that are left without an answer."""
+        self.is_alive = False
+        self._network.detach(self.machine.name, is_silent=is_silent)
+        self.machine.disk.crash()
+        return [waiter for waiter in (*self._waiters.values(), *self._unread) if waiter.is_alive]
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether the agent stands still."""
+        return self._backlog is not None
+
+    def freeze(self) -> None:
+        """Stand still, as after SIGSTOP: what happens is noticed when the agent goes on."""
+        if self._backlog is None:
+            self._backlog = []
+            self._network.mute(self.machine.name)
+
+    def thaw(self) -> None:
+        """Go on, as after SIGCONT."""
+        backlog, self._backlog = self._backlog or [], None
+        if self.is_alive:
+            self._network.unmute(self.machine.name)
+        for action in backlog:
+            self._do(action)
+
+    def _do(self, action: Callable[[], None]) -> None:
+        """Do something of the agent's own, when it is not standing still."""
+        if self._backlog is not None:
+            self._backlog.append(action)
+        elif self.is_alive:
+            action()
+
+    def _later(self, delay: int, action: Callable[[], None]) -> None:
+        self._clock.after(delay, lambda: self._do(action))
+
+    def step(self, event: events.Event) -> None:
+        """Let the node digest an event and carry out what it asks for."""
+        if self._backlog is not None:
+            self._backlog.append(lambda: self.step(event))
+            return
+        if not self.is_alive:
+            return
+        for effect in self.machine.step(self, event):
+            if self.is_alive:
+                self._perform(effect)
+        self._alarm.set()
+
+    # Peers
+
+    def connected(self, peer: NodeName) -> None:
+        """Tell the node of a new stream."""
+        self._gossip(gossip.StreamHeard(peer=peer))
+        self.step(events.PeerConnected(peer=peer))
+
+    def lost(self, peer: NodeName, *, is_silent: bool) -> None:
+        """Tell the node that a stream is gone."""
+        self.step(events.PeerLost(peer=peer, is_silent=is_silent))
+        self._gossip(gossip.StreamLost(peer=peer))
+
+    def received(self, peer: NodeName, data: bytes) -> None:
+        """Hand a message over."""
+        self.step(events.Received(peer=peer, message=_decode(data)))
+
+    def received_datagram(self, peer: NodeName, data: bytes) -> None:
+        """Hand a datagram over."""
+        self._do(lambda: self._gossiper.receive(peer, data))
+
+    def link_changed(self, *, is_up: bool) -> None:
+        """Tell the node, and gossip, of this machine's own link."""
+        self._gossip(gossip.OwnLink(is_up=is_up))
+        self.step(events.OwnLinkChanged(is_up=is_up))
+
+    def _gossip(self, event: gossip.Event) -> None:
+        self._do(lambda: self._gossiper.step(event))
+
+    # Clients
+
+    def ask(self, request: Request, replied: Replied) -> int:
+        """Take a client's request; return its number."""
+        client = self._enter(replied)
+        self.step(events.Asked(client=client, request=request))
+        return client
+
+    def _enter(self, replied: Replied) -> int:
+        self._client += 1
+        self._clients[self._client] = replied
+        return self._client
+
+    def serve(self, waiter: Waiter, exited: Exited) -> None:
+        """Take a waiter's question; those about a job wait until PID 1 can be asked."""
+        if self.machine.is_reexecuting and waiter.verb in ("place", "release"):
+            self._unread[waiter] = exited
+            return
+        subject = waiter.subject
+        request: Request
+        match waiter.verb:
+            case "place":
+                request = Place(unit=subject, job=self.machine.services.job_of(subject))
+            case "want":
+                request = Want(unit=subject)
+                self.bus.glance(mirror_of(subject))
+            case "release":
+                seen = self.machine.services.show(subject)
+                request = ReleaseHold(
+                    unit=subject, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
+                    since=Usec(waiter.begun),
+                )  # fmt: skip
+            case "reload":
+                request = PassReload(unit=subject)
+            case _:
+                request = LeaveForShutdown()
+        client = self._enter(lambda status, text: exited(waiter, status, text))
+        self._waiters[client] = waiter
+        asked = events.Asked(client=client, request=request)
+        if isinstance(request, Place | ReleaseHold):
+            # What is known of the unit and its hold must not be older than the question.
+            self.bus.read(subject)
+            if isinstance(request, ReleaseHold):
+                self.bus.read(waiter.unit)
+            self.bus.hear(asked)
+        else:
+            self.step(asked)
+
+    def hang_up(self, waiter: Waiter) -> None:
+        """Note that a waiter was killed."""
+        self._unread.pop(waiter, None)
+        for client, known in list(self._waiters.items()):
+            if known is waiter and client in self._clients:
+                del self._clients[client], self._waiters[client]
+                self.bus.hear(events.ClientGone(client=client))
+
+    def load_specs(self) -> None:
+        """Read the annotations and the units, as after every daemon-reload."""
+        self._do(self.bus.load_specs)
+
+    def reconnected(self) -> None:
+        """Read everything again: PID 1 is back; and take the questions that waited for it."""
+        self._do(self._feed_fuse)
+        self._do(self.bus.connected)
+        unread, self._unread = self._unread, {}
+        for waiter, exited in unread.items():
+            self.serve(waiter, exited)
+
+    def stop(self, done: Callable[[], None]) -> None:
+        """Say that the agent ends while units run on."""
+        self.ask(Unmanage(), lambda _status, _text: done())
+
+    # Effects
+
+    def _perform(self, effect: effects.Effect) -> None:  # noqa: C901 (a table, one line per kind)
+        machine = self.machine
+        match effect:
+            case Persist():
+                machine.disk.write(effect, self._persisted, self._saved)
+            case Ask():
+                machine.ask_service(effect)
+            case effects.Send(peer=peer, message=message):
+                self._network.send(machine.name, peer, encode_message(message))
+            case effects.Connect(peer=peer):
+                self._network.want(machine.name, peer)
+                self._gossip(gossip.MemberAdded(name=peer))
+            case effects.Disconnect(peer=peer):
+                self._network.unwant(machine.name, peer)
+                self._gossip(gossip.MemberRemoved(name=peer))
+            case effects.RunJob():
+                self.bus.run(effect)
+            case effects.Prepare():
+                pass  # units are not loaded here
+            case effects.Look():
+                self.bus.look(effect)
+            case effects.Report():
+                machine.note(effect)
+            case effects.Left():
+                machine.left()
+            case effects.LogClosed():
+                machine.log_closed(effect)
+            case effects.FeedFuse(until=until):
+                self._fed_until = until
+                self._later(self._dice.below(3 * USEC_PER_MSEC), self._feed_fuse)
+            case effects.Fence(order=order, target=target):
+                self._fence(order, target)
+            case effects.Reincarnated(boot=boot):
+                machine.incarnation = boot
+            case effects.Reply() | effects.ShowStatus() | effects.Extend():
+                self._answer(effect)
+            case effects.TurnAway():
+                pass  # nothing here triggers units
+            case _:
+                self._put_file(effect)
+
+    def _fence(self, order: int, target: NodeName) -> None:
+        """Use the fence device, if there is one; it does its work whatever becomes of the agent."""
+        behaviour = self.machine.devices.get(target, "fails")
+
+        def report() -> None:
+            if behaviour == "works":
+                self.machine.switch_off(target)
+            if self.is_alive:
+                text = "off" if behaviour == "works" else "the device failed"
+                self.step(events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text))
+
+        if behaviour != "hangs":
+            self._clock.after(self._dice.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
+
+    def _feed_fuse(self) -> None:
+        if self._clock.now < self._fed_until and not self.machine.is_reexecuting:
+            self.machine.feed_fuse(self._fed_until)
+
+    def _put_file(
+        self, effect: _FileEffect
+    ) -> None:
+        run = self.machine.run
+        match effect:
+            case effects.WriteGrant(unit=unit, epoch=epoch):
+                run[GRANT + unit] = epoch
+                self.machine.opened(unit)
+            case effects.RemoveGrant(unit=unit):
+                run.pop(GRANT + unit, None)
+            case effects.WriteUp(unit=unit):
+                run[UP + unit] = 0
+            case effects.RemoveUp(unit=unit):
+                run.pop(UP + unit, None)
+            case effects.MarkStop(unit=unit):
+                run[STOP + unit] = 0
+            case effects.UnmarkStop(unit=unit):
+                run.pop(STOP + unit, None)
+            case effects.WriteMemo(unit=unit, memo=memo):
+                put_memo(run, unit, memo)
+            case effects.WriteLease():
+                run[LEASE] = 0
+            case effects.RemoveLease():
+                run.pop(LEASE, None)
+            case _:
+                assert_never(effect)
+
+    def _answer(self, effect: effects.Reply | effects.ShowStatus | effects.Extend) -> None:
+        match effect:
+            case effects.Reply(client=client, status=status, text=text):
+                replied = self._clients.pop(client, None)
+                self._waiters.pop(client, None)
+                assert replied is not None or client <= self._client, f"reply to nobody: {effect}"
+                if replied is not None:  # what is in the socket is read, whatever becomes of the agent
+                    self._clock.after(self._dice.below(USEC_PER_MSEC), lambda: replied(status, text))
+            case effects.ShowStatus(client=client, text=text):
+                if client in self._waiters:
+                    self._waiters[client].shown = text
+            case effects.Extend(client=client, span=span):
+                if client in self._waiters:
+                    waiter = self._waiters[client]
+                    waiter.deadline = max(waiter.deadline, self._clock.now + span)
+            case _:
+                assert_never(effect)
+
+    def _saved(self, index: Index) -> None:
+        self.step(events.SnapshotPersisted(index=index))
+
+    def _persisted(self, seq: int, reason: str) -> None:
+        if reason:
+            self.step(events.PersistFailed(seq=seq, reason=reason))
+        else:
+            self.step(events.Persisted(seq=seq))

@@ -1,0 +1,289 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What an agent learns of PID 1 and asks of it, as synod.agent.local.unit_monitor and synod.agent.local.jobs do.
+
+News are late, but in order, and those of a start under way are put off (synod.host.systemd.watches): of a short
+one there may be none. While PID 1 executes itself anew (daemon-reexec) it answers nothing: a call has
+an unknown outcome, and so has one that was made just before; jobs that end meanwhile are missed. When it is
+back everything is read again.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final, Protocol
+
+from synod.base.ids import UnitName
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol import effects, events
+from synod.model.spec import UnitSpec
+from synod.model.unit_state import (
+    AUTO_RESTART,
+    LocalUnit,
+    Tally,
+    bound_of,
+    due_of,
+    hold_of,
+    mirror_of,
+    subject_of,
+    unclear,
+)
+from synod.sim.core.clock import Dice, Timekeeper
+from synod.sim.machine.pid1 import ServiceManager
+
+RECHECK_USEC: Final = 50 * USEC_PER_MSEC
+"""Between two attempts to read a unit."""
+REFRESH_USEC: Final = 2 * USEC_PER_SEC
+"""Between two looks which units this node answers for."""
+START_USEC: Final = 100 * USEC_PER_MSEC
+"""How long news of a start under way are put off."""
+REPLY_USEC: Final = 1 * USEC_PER_MSEC
+"""How long the reply to a call may take."""
+
+
+class Host(Protocol):
+    """The machine of a PID 1."""
+
+    services: ServiceManager
+    news_usec: int
+    """Longest time until the agent hears what PID 1 says; the shortest is a tenth of it."""
+    is_reexecuting: bool
+
+    @property
+    def specs(self) -> dict[UnitName, UnitSpec]:
+        """The annotations in effect."""
+
+
+class Bus:
+    """One agent's connection to PID 1.
+
+    ``later`` does something after a delay, unless the agent has ended, and not while it stands still;
+    ``feed`` takes an event at any time; ``charges`` says which units this node answers for.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        clock: Timekeeper,
+        dice: Dice,
+        later: Callable[[int, Callable[[], None]], None],
+        feed: Callable[[events.Event], None],
+        charges: Callable[[], tuple[UnitName, ...]],
+    ) -> None:
+        self._host = host
+        self._clock = clock
+        self._dice = dice
+        self._later = later
+        self._feed = feed
+        self._list_charges = charges
+        self._charges: tuple[UnitName, ...] = ()
+        self._heard_until = 0
+        self._called_until = 0
+        self._calls: dict[int, tuple[effects.RunJob, int]] = {}
+        """Jobs that are waited for, by their number, and when PID 1 was called."""
+        self._signalled: dict[UnitName, None] = {}
+        self._put_off: dict[UnitName, int] = {}
+        """When units that are starting will be read."""
+        self._told: dict[UnitName, LocalUnit | None] = {}
+        """What was said last of each unit; None: whatever it is, it is news."""
+        self._watched: dict[UnitName, None] = {}
+        self._tallies: dict[UnitName, Tally] = {}
+        self._is_reading = False
+
+    # News
+
+    def begin(self, span: int) -> None:
+        """Read everything for the first time, within ``span``: the fuse, the annotations, their units."""
+        self._is_reading = span > 0
+        if not self._is_reading:
+            self.load_specs()
+            return
+        self._watch({FUSE: None})
+        self._later(span // 2, lambda: self._watch(self._wanted()))
+        self._later(span, self._end_reading)
+
+    def _watch(self, units: dict[UnitName, None]) -> None:
+        self._watched = units
+        for unit in units:
+            self.read(unit)
+
+    def _end_reading(self) -> None:
+        self._is_reading = False
+        self.connected()
+
+    def load_specs(self) -> None:
+        """Read the annotations and the units, as at the start and after every daemon-reload."""
+        if self._host.is_reexecuting:
+            return  # connected() follows
+        if self._is_reading:
+            self._watch(self._watched)
+            return
+        self._watched = self._wanted()
+        names = dict.fromkeys((*self._host.services.loaded(), *self._charges, *self._told))
+        units = [self._look(unit) for unit in names if unit in self._watched]
+        specs = tuple(self._host.specs.values())
+        self.hear(events.SpecsLoaded(specs=specs, units=tuple(filter(None, units))))
+
+    def keep_watch(self) -> None:
+        """Watch what this node answers for, annotated or not; from now on."""
+        self._charges = self._list_charges()
+        if any(unit not in self._watched for unit in self._charges):
+            self.load_specs()
+        self._later(REFRESH_USEC, self.keep_watch)
+
+    def signal(self, unit: UnitName) -> None:
+        """Note that PID 1 said that a unit changed; it is read a moment later."""
+        if unit not in self._watched or self._host.is_reexecuting:
+            return
+        known, told = self._host.services.show(unit), self._told.get(unit)
+        self._tally(unit).changed(known.active, is_restarting=known.sub == AUTO_RESTART)
+        if told is not None and told.active == "inactive" and known.job:
+            self._read_later(unit)
+        else:
+            self.glance(unit)
+
+    def glance(self, unit: UnitName) -> None:
+        """Read a unit in a moment, also if that was put off."""
+        if unit not in self._watched or unit in self._signalled:
+            return
+        self._signalled[unit] = None
+
+        def read() -> None:
+            del self._signalled[unit]
+            self.read(unit)
+
+        self._later(self._dice.below(USEC_PER_MSEC), read)
+
+    def _read_later(self, unit: UnitName) -> None:
+        if unit in self._put_off:
+            return
+        due = self._put_off[unit] = self._clock.now + START_USEC
+
+        def read() -> None:
+            if self._put_off.get(unit) == due:
+                self.read(unit)
+
+        self._later(START_USEC, read)
+
+    def job_new(self, unit: UnitName) -> None:
+        """Tell of any job of a gate, whoever has asked for it."""
+        if unit.startswith("synod-gate@") and not self._host.is_reexecuting:
+            self.hear(events.GateQueued(unit=subject_of(unit)))
+
+    def job_removed(self, unit: UnitName, result: str) -> None:
+        """Tell of any job that was too slow, or cancelled: by systemctl, another job, or a shutdown."""
+        if unit not in self._watched or self._host.is_reexecuting:
+            return
+        self._tally(unit).job_removed(result)
+        self.signal(unit)
+        if result in ("canceled", "timeout"):
+            self.hear(events.JobDropped(unit=unit, is_late=result == "timeout"))
+
+    def _wanted(self) -> dict[UnitName, None]:
+        wanted: dict[UnitName, None] = {FUSE: None}
+        for unit, spec in self._host.specs.items():
+            wanted |= dict.fromkeys((unit, hold_of(unit), due_of(unit), mirror_of(unit), bound_of(unit)))
+            for provider in spec.mirrored:
+                wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
+        for unit in self._charges:
+            wanted |= dict.fromkeys((unit, hold_of(unit)))
+        return wanted
+
+    def _tally(self, unit: UnitName) -> Tally:
+        """Return what was heard of a unit; PID 1 knows of an earlier skip while a hold keeps it loaded."""
+        if unit not in self._tallies:
+            self._tallies[unit], services = Tally(), self._host.services
+            if services.show(unit).was_skipped and services.show(hold_of(unit)).is_up:
+                self._tallies[unit].was_skipped()
+        return self._tallies[unit]
+
+    def _show(self, unit: UnitName) -> LocalUnit:
+        """Return a unit; how the last job of an inactive one went is known only from signals."""
+        known, tally = self._host.services.show(unit), self._tally(unit)
+        tally.read(known.active)
+        if known.job == "start" and known.is_down:
+            tally.waits()
+        is_inactive = known.active == "inactive"
+        was_skipped = not tally.has_run if is_inactive else known.was_skipped and known.is_down
+        has_worked = is_inactive and tally.has_worked
+        is_same = (known.was_skipped, known.has_worked) == (was_skipped, has_worked)
+        return known if is_same else replace(known, was_skipped=was_skipped, has_worked=has_worked)
+
+    def _look(self, unit: UnitName) -> LocalUnit | None:
+        known = self._show(unit)
+        is_news = self._told.get(unit) != known
+        return self._note(known) if is_news else None
+
+    def _note(self, known: LocalUnit) -> LocalUnit:
+        """Return a unit as it is told, with what has happened to it before: that alone is no news."""
+        self._told[known.unit] = known
+        self._put_off.pop(known.unit, None)
+        tally = self._tally(known.unit)
+        if known.active == "inactive" or not (tally.jobs_done or tally.was_unclean):
+            return known
+        return replace(known, jobs_done=tally.jobs_done, was_unclean=tally.was_unclean)
+
+    def read(self, unit: UnitName) -> None:
+        """Read a unit; what is news is heard of."""
+        self._put_off.pop(unit, None)
+        known = self._look(unit) if not self._host.is_reexecuting else None
+        if known is not None:
+            self.hear(events.UnitSeen(unit=known))
+
+    def hear(self, event: events.Event) -> None:
+        """Deliver what was read, in the order in which it was read."""
+        delay = self._dice.between(self._host.news_usec // 10, self._host.news_usec)
+        self._heard_until = max(self._heard_until, self._clock.now + delay)
+        self._clock.after(self._heard_until - self._clock.now, lambda: self._feed(event))
+
+    def look(self, effect: effects.Look) -> None:
+        """Read a unit from now on, however long PID 1 cannot be asked."""
+        self._later(self._dice.below(USEC_PER_MSEC), lambda: self._look_now(effect))
+
+    def _look_now(self, effect: effects.Look) -> None:
+        if self._host.is_reexecuting:
+            self._later(RECHECK_USEC, lambda: self._look_now(effect))
+            return
+        self.hear(events.Looked(look=effect.look, unit=self._note(self._show(effect.unit))))
+
+    # Jobs
+
+    def run(self, effect: effects.RunJob) -> None:
+        """Call for a job; calls arrive in the order in which they are made."""
+        self._called_until = max(self._called_until, self._clock.now + self._dice.below(USEC_PER_MSEC))
+        self._later(self._called_until - self._clock.now, lambda: self._call(effect))
+
+    def _call(self, effect: effects.RunJob) -> None:
+        self._calls[effect.job] = (effect, self._clock.now)
+        if self._host.is_reexecuting:
+            self._ended(effect, "unknown")
+        else:
+            self._host.services.run(effect.verb, effect.unit, lambda result: self._ended(effect, result))
+
+    def _ended(self, effect: effects.RunJob, result: str) -> None:
+        if self._calls.pop(effect.job, None) is None:
+            return
+        if self._host.is_reexecuting and result != "unknown":
+            result = "missed"
+        self._later(self._dice.below(USEC_PER_MSEC), lambda: self._tell(effect, result))
+
+    def _tell(self, effect: effects.RunJob, result: str) -> None:
+        if result == "missed" and self._host.is_reexecuting:
+            self._later(RECHECK_USEC, lambda: self._tell(effect, result))
+            return
+        is_out = self._host.is_reexecuting
+        known = self._note(unclear(effect.unit) if is_out else self._show(effect.unit))
+        text = f"Unit {effect.unit} not found." if result == "error" else ""
+        self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))
+
+    # PID 1 executes itself anew
+
+    def disconnected(self) -> None:
+        """PID 1 is out of sight: the replies to the last calls are lost, whether it took them or not."""
+        for effect, called in list(self._calls.values()):
+            if self._clock.now - called < REPLY_USEC:
+                self._ended(effect, "unknown")
+
+    def connected(self) -> None:
+        """PID 1 is back: everything is read, and reported, again."""
+        self._told = dict.fromkeys(self._told)
+        self.load_specs()

@@ -1,0 +1,109 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The disk under one node's log: writes take time, a crash loses what was not synced, a broken one tells."""
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from synod.base.ids import Index
+from synod.base.usec import USEC_PER_MSEC
+from synod.log.protocol.effects import Persist
+from synod.log.protocol.snapshot import Snapshot
+from synod.log.protocol.stored import Stored
+from synod.sim.core.clock import Dice, Timekeeper
+
+Answer = Callable[[int, str], None]
+"""Called with the sequence number of a write and why it failed, empty when it is durable."""
+Saved = Callable[[Index], None]
+"""Called with the index of a snapshot that is durable."""
+
+SNAPSHOT_TIMES: Final = 5
+"""How much longer a snapshot takes than a write, at the most."""
+
+
+class Disk:
+    """What is durable, and what is on its way."""
+
+    def __init__(self, clock: Timekeeper, dice: Dice) -> None:
+        self._clock = clock
+        self._dice = dice
+        self._writing: deque[Persist] = deque()
+        self._saving: deque[Snapshot] = deque()
+        """Of writes that are durable."""
+        self._life = 0
+        self._has_failed = False
+        self.stored = Stored()
+        """What a crash would leave."""
+        self.delay_usec = 2 * USEC_PER_MSEC
+        """Longest time of one write; the shortest is a tenth of it."""
+        self.is_broken = False
+
+    def write(self, persist: Persist, answer: Answer, saved: Saved = lambda _: None) -> None:
+        """Make a write durable, some time; one sync may complete several. Its snapshot takes longer."""
+        self._writing.append(persist)
+        life = self._life
+
+        def done() -> None:
+            if life != self._life or persist not in self._writing:
+                return
+            if self.is_broken or self._has_failed:
+                # Whoever writes has to stop: what comes after a lost write is worth nothing.
+                self._has_failed = True
+                self._writing.remove(persist)
+                answer(persist.seq, "Input/output error")
+                return
+            while self._complete() != persist.seq:
+                pass
+            answer(persist.seq, "")
+            save_later()
+
+        def save_later() -> None:
+            if self._saving and life == self._life:
+                delay = self._dice.between(self.delay_usec // 10, SNAPSHOT_TIMES * self.delay_usec)
+                self._clock.after(delay, save)
+
+        def save() -> None:
+            if life != self._life or not self._saving or self._has_failed:
+                return
+            if self.is_broken:
+                self._has_failed = True
+                answer(persist.seq, "Input/output error")
+            else:
+                saved(self._save())
+                save_later()  # a sync may have completed the writes of several
+
+        self._clock.after(self._dice.between(self.delay_usec // 10, self.delay_usec), done)
+
+    def crash(self) -> None:
+        """End the writer's life; of what was not synced some beginning happens to be there."""
+        self._life += 1
+        is_writable = not self.is_broken and not self._has_failed
+        for _ in range(self._dice.below(len(self._writing) + 1) if is_writable else 0):
+            self._complete()
+        if self._saving and is_writable and self._dice.chance(0.5):
+            self._save()
+        self._has_failed = False
+        self._writing.clear()
+        self._saving.clear()
+
+    def wipe(self) -> None:
+        """Forget everything: the node has left."""
+        self._life += 1
+        self._writing.clear()
+        self._saving.clear()
+        self.stored = Stored()
+
+    def _complete(self) -> int:
+        persist = self._writing.popleft()
+        try:
+            self.stored.write(persist)
+        except ValueError as error:
+            raise AssertionError(f"log: {error}") from error
+        if persist.snapshot is not None:
+            self._saving.append(persist.snapshot)
+        return persist.seq
+
+    def _save(self) -> Index:
+        snapshot = self._saving.popleft()
+        self.stored.begin_after(snapshot)
+        return snapshot.index
