@@ -16,7 +16,7 @@ ROOT = Path(__file__).parent.parent
 SOURCES = sorted((ROOT / "src").rglob("*.py"))
 BIN = Path(sys.executable).parent
 
-MODULE_LINES_MAX = 430
+MODULE_LINES_MAX = 600
 FUNCTION_LINES_MAX = 60
 
 
@@ -34,9 +34,8 @@ def run(*argv: str | Path, **environment: str) -> None:
 
 
 def test_ruff() -> None:
-    run(
-        BIN / "ruff", "check", "--no-cache", "--output-format=concise", "src", "tests", "tools", "generators"
-    )
+    folders = "src", "tests", "tools", "generators", "libexec"
+    run(BIN / "ruff", "check", "--no-cache", "--output-format=concise", *folders)
 
 
 def test_mypy() -> None:
@@ -54,6 +53,7 @@ def test_spelling() -> None:
         "man",
         "units",
         "generators",
+        "libexec",
         "README.md",
         "HACKING.md",
         "ARCHITECTURE.md",

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Whole clusters whose log moves into etcd while things go wrong: never two copies, nothing forgotten.
 
-The machines do here what synod.agent.member.log_migration has agents do; test_migration.py holds that to the real etcd.
+The machines do here what synod.agent.member.log_migration has agents do; test_migration.py holds that to the
+real etcd.
 """
 
 import pytest

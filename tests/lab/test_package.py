@@ -52,7 +52,7 @@ def shell(lab: Lab, script: str, *, check: bool = True) -> subprocess.CompletedP
 
 def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path: Path) -> None:
     # On copies: the working tree may change at any moment.
-    for name in ("pyproject.toml", "LICENSE", "src", "units", "generators", "man", "packaging"):
+    for name in ("pyproject.toml", "LICENSE", "src", "units", "generators", "libexec", "man", "packaging"):
         for copy in ("one", "two"):
             (tmp_path / copy).mkdir(exist_ok=True)
             subprocess.run(("cp", "-R", TOP / name, tmp_path / copy), check=True, timeout=60)

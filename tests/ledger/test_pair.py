@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.log.protocol.two_node: two voters of which one has gone on alone, and what they need of each other then."""
+"""synod.log.protocol.two_node: a cluster of two voters after one of them has continued alone."""
 
 from random import Random
 

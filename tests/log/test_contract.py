@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What every engine of the ordered log promises: G1 to G10 of synod.log.runtime.ordered, each with its test."""
+"""Every log backend keeps the guarantees G1 to G10 of synod.log.runtime.ordered; each has a test."""
 
 import asyncio
 import contextlib

@@ -52,8 +52,10 @@ def specs(draw: st.DrawFn, unit: UnitName) -> UnitSpec:
 
 @st.composite
 def reports(draw: st.DrawFn) -> Command:
-    made = [commands.SpecReport(unit=unit, spec=draw(st.none() | specs(unit)), is_running=draw(st.booleans()))
-            for unit in draw(st.lists(units, unique=True))]
+    made = [
+        commands.SpecReport(unit=unit, spec=draw(st.none() | specs(unit)), is_running=draw(st.booleans()))
+        for unit in draw(st.lists(units, unique=True))
+    ]
     return commands.ReportSpecs(node=draw(nodes), reports=tuple(made), is_complete=draw(st.booleans()))
 
 
@@ -106,7 +108,8 @@ anything = st.one_of(
     builds(commands.AdoptSpec, unit=units, node=nodes),
     builds(commands.Wish, unit=units, desired=st.sampled_from(Desired), node=nodes),
     builds(commands.MoveUnit, unit=units, node=nodes),
-    builds(commands.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)), ending=st.sampled_from(Ending)),
+    builds(commands.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)),
+           ending=st.sampled_from(Ending)),
     builds(commands.Observe, node=nodes, observations=st.lists(st.builds(
         commands.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])),
         max_size=3).map(tuple)),

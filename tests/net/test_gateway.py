@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.log.runtime.etcd_gateway: what is said of a question when a server answers badly, late, or not at all.
+"""synod.log.runtime.etcd_gateway: a request's outcome when the server replies badly, late, or never.
 
 How it gets on with a real etcd is in tests/etcd.
 """

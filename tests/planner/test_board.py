@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.units.placer: what is said of each node, followers included, and what the core makes of it."""
+"""synod.planner.units.placer: the scores of each node, with colocated units, and the core's choice."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.whatif.counterfactual: the smallest change that lets a unit run, against trying all of them."""
+"""synod.planner.whatif.counterfactual: the smallest change that lets a unit run, against brute force."""
 
 from collections.abc import Sequence
 from itertools import combinations

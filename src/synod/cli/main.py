@@ -49,9 +49,15 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
     "verify": ("synod.cli.verbs.verify:verify", "Check annotations without asking the agent."),
-    "cat-config": ("synod.cli.verbs.settings:cat_config", "Print the settings of this node and their origin."),
+    "cat-config": (
+        "synod.cli.verbs.settings:cat_config",
+        "Print the settings of this node and their origin.",
+    ),
     "log": ("synod.cli.verbs.log:log", "Look at the log in which the cluster's decisions are, or move it."),
-    "import": ("synod.cli.verbs.imports:take_over", "Take over the configuration of another cluster manager."),
+    "import": (
+        "synod.cli.verbs.imports:take_over",
+        "Take over the configuration of another cluster manager.",
+    ),
     "lab": ("synod.cli.verbs.lab:lab", "Throw-away clusters of real systemd nodes on this machine."),
 }
 """Verb -> (where it is, its line in --help)."""

@@ -80,7 +80,7 @@ class Desk:
         self.has_log = has_log
         """Whether there is a cluster whose state will come out of the log."""
         self.may_open = False
-        """Whether gates of exclusive units may open: the lease is fresh, its fuse burns (engine.fencing.watchdog)."""
+        """Whether gates of exclusive units may open: the lease is fresh, its fuse burns."""
         self.is_cut_off = self.must_yield = False
         """Whether the lease is running out, and whether exclusive units have to stop: the fuse as well."""
         self.is_guarded = True
@@ -93,7 +93,7 @@ class Desk:
         """Whether this machine is to be reset by its fuse, for something that only a reset ends."""
         self.claims: Final = Claims()
         self.defiant: dict[UnitName, None] = {}
-        """Units that ran on after a stop job lately: another one waits for a while (engine.fencing.stop_failure)."""
+        """Units that ran on after a stop job lately: another one waits for a while."""
         self.is_leaving = False
         """``synodctl leave`` was said: nothing is started here any more."""
         self.now, self.dirty = Usec(0), dict[UnitName, None]()

@@ -4,7 +4,8 @@
 Neither has a majority, so neither may decide anything. Whoever has proved the other to be off may: by a
 fence device or by an administrator's word, never by a lease, which says nothing of what the other has
 committed.
-What the ledger asks of such a proof stands in log/protocol/two_node.py; this part sees to it that there is one.
+What the ledger asks of such a proof stands in log/protocol/two_node.py; this part sees to it that there is
+one.
 
 Both may have a device, and both may be alive. The one with less to lose holds back, for longer than a device
 takes to act; should it be the one that lives, it goes on that much later. A voter that says goodbye is no

@@ -84,7 +84,7 @@ class CallOffs:
         self._desk.touch([unit])
 
     def _look_at_dropped(self, one: Waiting) -> bool:
-        """Take a wish back if its start had not begun, else that is a stop (engine.jobs.restart); say if so."""
+        """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
         unit, seen = one.unit, self._desk.seen(one.unit)
         if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
             self.take_back(one)

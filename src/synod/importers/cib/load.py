@@ -8,12 +8,12 @@ from synod.base.errors import ConfigError
 from synod.importers.cib.parse.bundles import unfold
 from synod.importers.cib.parse.constraints import Constraints
 from synod.importers.cib.parse.document import Element, ExcessError, read
+from synod.importers.cib.parse.members import Members
 from synod.importers.cib.parse.names import Names
 from synod.importers.cib.parse.options import Options, read_options
 from synod.importers.cib.parse.references import resolve
 from synod.importers.cib.parse.resources import Inventory
 from synod.importers.cib.status.changes import find_changes
-from synod.importers.cib.status.members import Members
 from synod.importers.cib.status.replay import Replay
 from synod.planner.core.facts import Cluster
 

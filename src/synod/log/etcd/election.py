@@ -7,10 +7,10 @@ does the same later, if all others are away. Nothing is safe because of either: 
 of etcd by a linearizable read each time that something hangs on it (looks.py).
 
 When did any earlier leader last confirm anything? A new one has to know, since leases count from there
-(engine/fencing/lease.py). Leaders confirm only what was asked within MARK_USEC after they began to write their key.
-The successor has read all of that in order before its own key: so it counts from when the last of these
-writes came here, and MARK_USEC more; and at the latest from its own election, for what etcd answered with
-the old key in place it answered before the new one was created.
+(engine/fencing/lease.py). Leaders confirm only what was asked within MARK_USEC after they began to write
+their key. The successor has read all of that in order before its own key: so it counts from when the last of
+these writes came here, and MARK_USEC more; and at the latest from its own election, for what etcd answered
+with the old key in place it answered before the new one was created.
 """
 
 from typing import Final

@@ -10,8 +10,8 @@ Laws
 
 What the engine relies on, and why it is true here
 
-- *Until when nobody takes over* (engine/fencing/lease.py). A node's lease counts from when it sent a request that
-  the leader answered after a look at etcd. The look was begun after the request had come, and found the
+- *Until when nobody takes over* (engine/fencing/lease.py). A node's lease counts from when it sent a request
+  that the leader answered after a look at etcd. The look was begun after the request had come, and found the
   leader's key in place. etcd's operations are atomic and in one order that agrees with real time (etcd.io,
   "etcd API guarantees": strict serializability). So any successor's key was created after every request that
   the leader has answered for; RoleChanged.confirmed_at says how much later, see office.py.

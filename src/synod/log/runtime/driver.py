@@ -7,9 +7,9 @@ Callers that wait for the core's answer, each for a limited time.
 
 The numbers of one member's appends.
 
-Law: a retry is recognised among the latest WINDOW numbers (log.protocol.dedup), and an older one is taken for
-     what took effect long ago. So no number is wasted on what was refused: callers that try again and again
-     while there is no quorum would make the log forget whose outcome is open.
+Law: a retry is recognised among the latest WINDOW numbers (log.protocol.dedup), and an older one is taken
+     for what took effect long ago. So no number is wasted on what was refused: callers that try again and
+     again while there is no quorum would make the log forget whose outcome is open.
 """
 
 import asyncio

@@ -41,9 +41,10 @@ class Trace:
             return self._positions[value]
         if isinstance(value, Enum):
             return _position(value)
+        kind: type = type(value)
         if dataclasses.is_dataclass(value):
-            fields = [getattr(value, name) for name in _field_names(type(value))]
-            return [self._positions.get(type(value)), self._without_names(fields)]
+            fields = [getattr(value, name) for name in _field_names(kind)]
+            return [self._positions.get(kind), self._without_names(fields)]
         return value
 
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A world whose network, disks, clocks and clients do what a seed says; deeds.py makes them misbehave.
 
-A log is given no other clock than CLOCK_BOOTTIME, here and in the agent (agent/local/clock.py), and the contracts
-in pyproject.toml let its core import none: so no wall clock can jump in this world.
+A log is given no other clock than CLOCK_BOOTTIME, here and in the agent (agent/local/clock.py), and the
+contracts in pyproject.toml let its core import none: so no wall clock can jump in this world.
 """
 
 import heapq

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an agent learns of PID 1 and asks of it, as synod.agent.local.unit_monitor and synod.agent.local.jobs do.
+"""What an agent learns of PID 1 and asks of it, as agent.local.unit_monitor and agent.local.jobs do.
 
-News are late, but in order, and those of a start under way are put off (synod.host.systemd.watches): of a short
-one there may be none. While PID 1 executes itself anew (daemon-reexec) it answers nothing: a call has
+News are late, but in order, and those of a start under way are put off (synod.host.systemd.watches): of a
+short one there may be none. While PID 1 executes itself anew (daemon-reexec) it answers nothing: a call has
 an unknown outcome, and so has one that was made just before; jobs that end meanwhile are missed. When it is
 back everything is read again.
 """

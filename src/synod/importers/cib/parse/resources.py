@@ -10,9 +10,9 @@ from typing import Final
 from synod.importers.cib.parse.connections import connection, is_connection
 from synod.importers.cib.parse.dates import read_msec
 from synod.importers.cib.parse.document import Element, ExcessError
+from synod.importers.cib.parse.members import Members
 from synod.importers.cib.parse.options import Options
 from synod.importers.cib.parse.rules import Scope, is_true, read_block
-from synod.importers.cib.status.members import Members
 from synod.model.attributes import INFINITY
 from synod.planner.core.facts import Kind, Multiple, Needs, NoQuorum, Resource, Role
 from synod.planner.core.scores import read_integer, read_score

@@ -2,10 +2,10 @@
 """What was changed since a resource was started: agent and parameters. It may have to start anew."""
 
 from synod.importers.cib.parse.document import Element
+from synod.importers.cib.parse.members import states
 from synod.importers.cib.parse.resources import Configured, Inventory
 from synod.importers.cib.status.digests import Match, check, is_same_but_for_secrets
 from synod.importers.cib.status.history import current, in_turn, resources
-from synod.importers.cib.status.members import states
 from synod.planner.core.facts import Kind, Node
 
 

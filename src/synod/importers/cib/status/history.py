@@ -6,7 +6,7 @@ from functools import cmp_to_key
 from typing import Final
 
 from synod.importers.cib.parse.document import Element
-from synod.importers.cib.status.members import states
+from synod.importers.cib.parse.members import states
 from synod.planner.core.scores import read_integer
 
 OK: Final = 0

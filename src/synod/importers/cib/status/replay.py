@@ -7,10 +7,10 @@ means is the business of ``results``. Source: planner semantics, 1.
 
 from synod.importers.cib.parse.connections import is_connection
 from synod.importers.cib.parse.document import Element
+from synod.importers.cib.parse.members import Members, states
 from synod.importers.cib.parse.resources import Configured, Inventory, goal
 from synod.importers.cib.status.failures import Failures, without_number
 from synod.importers.cib.status.history import Histories, in_turn, resources
-from synod.importers.cib.status.members import Members, states
 from synod.importers.cib.status.on_fail import Handling
 from synod.importers.cib.status.results import Results, State
 from synod.importers.cib.status.status import add_running, ban, condemn, look_at_remote
