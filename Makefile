@@ -45,7 +45,7 @@ soak: setup ## storms of 100,000 seeds in the simulator (two hours); stops at th
 SALTS := 20
 soak-scenarios: setup ## the engine's scenarios with SALTS other timings (5 minutes each, one on every processor)
 	@seq $(FROM) $$(($(FROM) + $(SALTS) - 1)) | xargs -P $$(nproc) -I SALT sh -c \
-		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/engine >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
+		'SYNOD_SALT=SALT $(PYTEST) --tb=short tests/scenarios >$(BUILD)/salt-SALT.log 2>&1; status=$$?; \
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
 
 deb: host ## build/synod_*_all.deb; rebuilt only when a source has changed

@@ -8,8 +8,9 @@ import pytest
 
 from synod.base import messages
 from synod.base.messages import MessageId
+from tests.paths import ROOT
 
-CATALOG = Path(__file__).parent.parent / "packaging/tree/usr/lib/systemd/catalog/synod.catalog"
+CATALOG = ROOT / "packaging/tree/usr/lib/systemd/catalog/synod.catalog"
 FIELDS = {"SYNOD_PEER", "SYNOD_REASON", "OBJECT_SYSTEMD_UNIT"}
 
 

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-SOURCES = sorted((ROOT / "src").rglob("*.py"))
+from tests.paths import ROOT, SRC, TESTS
+
+SOURCES = sorted(SRC.rglob("*.py"))
 BIN = Path(sys.executable).parent
 
 MODULE_LINES_MAX = 600
@@ -74,7 +75,7 @@ def test_every_file_names_its_licence() -> None:
     ).stdout
     exempt = re.compile(
         r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|README\.md|format|changelog|copyright|empty)$"
-        r"|^tests/(golden|generator|config|verify|plans|sim|cli)/"
+        r"|^tests/(golden|generator|config|sim|cli)/"
     )
     names = [name for name in listed.split("\0") if name and not exempt.search(name)]
     missing = [name for name in names if "SPDX-License-Identifier" not in head(ROOT / name)]
@@ -100,7 +101,7 @@ def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]
 
 
 @pytest.mark.parametrize(
-    "path", sorted((ROOT / "tests").rglob("*.py")), ids=lambda path: str(path.relative_to(ROOT))
+    "path", sorted(TESTS.rglob("*.py")), ids=lambda path: str(path.relative_to(ROOT))
 )
 def test_tests_use_no_mocks_and_no_sleeps(path: Path) -> None:
     text = path.read_text()

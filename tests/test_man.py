@@ -22,8 +22,8 @@ from synod.config.finding import CODES
 from synod.config.keys import KEYS, SYSTEMD_KEYS
 from synod.config.schema import SETTINGS
 from synod.config.verify.linter import verify
+from tests.paths import GOLDEN, ROOT
 
-ROOT = Path(__file__).parent.parent
 PAGES = sorted((ROOT / "man").glob("*.rst"))
 NAMES = {tuple(page.name.split(".rst")[0].rsplit(".", 1)) for page in PAGES}
 # As packaging/debian/rules calls rst2man.
@@ -214,7 +214,7 @@ def test_keys_that_are_not_carried_are_not_described_as_keys() -> None:
 
 
 def test_the_table_of_dependencies_is_that_of_the_record() -> None:
-    lines = table(read(ROOT / "tests/golden/conformance/trixie.jsonl"))
+    lines = table(read(GOLDEN / "conformance/trixie.jsonl"))
     text = "\n".join(f"    {line}" for line in lines)
     assert text in section("synod-unit.5", "DIFFERENCES FROM SYSTEMD")
 

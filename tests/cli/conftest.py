@@ -1,17 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synodctl, run in this process against an agent that follows a script."""
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from synod.cli.main import run
-
-sys.path.insert(0, str(Path(__file__).parent))  # tests are no package; cli_agent is shared
-
-from cli_agent import Ran, ScriptedAgent, Synodctl
+from tests.cli.scripted_agent import Ran, ScriptedAgent, Synodctl
 
 
 @pytest.fixture

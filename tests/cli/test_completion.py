@@ -9,11 +9,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from cli_agent import ScriptedAgent, final
 
 from synod.cli.main import GROUPS
+from tests.cli.scripted_agent import ScriptedAgent, final
+from tests.paths import ROOT
 
-TREE = Path(__file__).parent.parent.parent / "packaging/tree"
+TREE = ROOT / "packaging/tree"
 SCRIPT = TREE / "usr/share/bash-completion/completions/synodctl"
 # Outside of readline compopt fails; what matters is that it is asked for.
 DRIVER = """

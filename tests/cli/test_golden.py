@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What commands print, held in tests/golden/cli/; SYNOD_REWRITE=1 rewrites it, and the diff is the review.
 
-A file names what the agent answers to each method, and which log of tests/golden/store/ is on the disk, then
+A file names what the agent answers to each method, and which log of tests/golden/wal/ is on the disk, then
 commands, each with what it prints. ``! `` marks standard error, ``= `` an exit status other than 0, ``| ``
 an empty line of output.
 """
@@ -13,9 +13,10 @@ import shutil
 from pathlib import Path
 
 import pytest
-from cli_agent import ScriptedAgent, Synodctl, final
 
-GOLDEN = Path(__file__).parent.parent / "golden"
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
+from tests.paths import GOLDEN
+
 FILES = sorted((GOLDEN / "cli").glob("*.txt"))
 
 
@@ -28,7 +29,7 @@ def printed(synodctl: Synodctl, words: str) -> list[str]:
 def have_log(root: Path, name: str) -> None:
     """Give this node a log, and its snapshot if there is one."""
     (root / "var/lib/synod/log").mkdir(parents=True)
-    for file in (GOLDEN / "store").glob(f"{name}*"):
+    for file in (GOLDEN / "wal").glob(f"{name}*"):
         shutil.copy(file, root / "var/lib/synod/log" / file.name.replace(name, "wal"))
 
 

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import click
 import pytest
-from cli_agent import ScriptedAgent, Synodctl, final
 
 from synod import __version__
 from synod.base.exits import ExitStatus
@@ -20,6 +19,7 @@ from synod.cli.main import GROUPS, LATER, run
 from synod.cli.main import synodctl as verbs
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 CHANGES = {
     ("start", "db"): ("start", {"unit": "db.service", "wait": False}),

@@ -4,7 +4,6 @@
 import json
 import re
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -30,6 +29,7 @@ from faults_phases.cells import (
     unit_files,
 )
 from faults_phases.judge import DOWN, STARTING, UP, Answer, Outcome, Step, complaints, disorder, stall_sec
+from tests.paths import TESTS
 
 BY_NAME = {fault.name: fault for fault in FAULTS}
 LIMIT = START_SEC + TURN_SEC
@@ -73,8 +73,8 @@ def test_every_phase_has_units_of_its_own() -> None:
 
 
 def test_what_others_fail_at_is_in_the_matrix_or_in_a_test() -> None:
-    text, folder = faults_phases.__doc__ or "", Path(__file__).parent.parent / "system"
-    cells, tests = re.findall(r"([a-z]+) x ([a-z-]+)", text), re.findall(r"(test_\w+)::(test_\w+)", text)
+    text, folder = faults_phases.__doc__ or "", TESTS / "nodes"
+    cells, tests = re.findall(r"([a-z]+) x ([a-z-]+)", text), re.findall(r"(\w+/test_\w+)::(test_\w+)", text)
     assert len(cells) >= 8
     assert len(tests) >= 4
     assert {phase for phase, _ in cells} <= {phase.name for phase in PHASES}

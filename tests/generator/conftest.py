@@ -4,12 +4,13 @@
 import sys
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_loader
-from pathlib import Path
 from types import ModuleType
 
 import pytest
 
-GENERATOR = Path(__file__).resolve().parents[2] / "generators/synod-generator"
+from tests.paths import ROOT
+
+GENERATOR = ROOT / "generators/synod-generator"
 
 
 @pytest.fixture(scope="session")

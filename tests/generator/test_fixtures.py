@@ -13,8 +13,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.paths import ROOT
+
 HERE = Path(__file__).resolve().parent
-GENERATOR = HERE.parents[1] / "generators/synod-generator"
+GENERATOR = ROOT / "generators/synod-generator"
 CASES = sorted(path.name for path in HERE.iterdir() if (path / "WHY").is_file())
 
 

@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -14,8 +13,8 @@ from synod.config.ini import parse
 from synod.config.load import LoadedUnit, parse_unit
 from synod.config.specifiers import Host
 from synod.engine.fencing.lease import LeaseTiming
+from tests.paths import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 UNITS = ROOT / "units"
 NAMES = sorted(path.name for path in UNITS.iterdir())
 WAITERS = ("synod-await@.service", "synod-gate@.service", "synod-hold@.service")

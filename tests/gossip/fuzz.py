@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Worlds in which much goes wrong, as the seed says, and which then calm down."""
 
-from gossip_world import MSEC, SEC, Host, ViolationError, World
-
 from synod.gossip.events import Leave, SetAttribute
 from synod.gossip.members import Status
+from tests.gossip.world import MSEC, SEC, Host, ViolationError, World
 
 LARGE = 50
 

@@ -22,8 +22,6 @@ happened.
     state [A B]             print what everyone, or A and B, think
 """
 
-from gossip_world import SEC, Host, World
-
 from synod.base.ids import NodeName
 from synod.base.usec import format_span, parse_span
 from synod.gossip.effects import (
@@ -59,6 +57,7 @@ from synod.gossip.messages import (
     Suspect,
     Versions,
 )
+from tests.gossip.world import SEC, Host, World
 
 
 class Stage(World):

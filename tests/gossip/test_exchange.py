@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Comparing notes: bounded in one go, complete in the end."""
 
-from gossip_world import SEC, Host, World
-
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.gossip.effects import SendPacket
 from synod.gossip.events import MemberAdded, MemberRemoved, PacketReceived, Tick
 from synod.gossip.messages import Alive, Digest, Versions
 from synod.gossip.timing import BUCKETS, EXCHANGE_PACKETS_MAX
+from tests.gossip.world import SEC, Host, World
 
 A, B = NodeName("a"), NodeName("b")
 OTHERS = [NodeName(f"member-{number:03}") for number in range(600)]

@@ -3,11 +3,12 @@
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
-from gossip_storm import cluster, death, loss, news, partition, stalls, starvation, weather
-from gossip_world import SEC
+
+from tests.gossip.fuzz import cluster, death, loss, news, partition, stalls, starvation, weather
+from tests.gossip.world import SEC
+from tests.paths import ROOT, SRC
 
 SEEDS = 60
 PER_TEST = 12
@@ -74,9 +75,8 @@ def test_who_was_cut_off_refutes_and_is_alive_for_all_again(nodes: int) -> None:
 # Determinism
 
 TRACE = """
-import hashlib, sys
-sys.path[:0] = sys.argv[1:]
-from gossip_storm import Storm
+import hashlib
+from tests.gossip.fuzz import Storm
 
 class Traced(Storm):
     def __init__(self, seed):
@@ -95,9 +95,9 @@ print(storm.packets, storm.trace.hexdigest())
 
 
 def test_one_seed_is_one_run_whatever_the_hash_seed() -> None:
-    source = next(entry for entry in sys.path if entry.endswith("src"))
-    command = [sys.executable, "-c", TRACE, str(Path(__file__).parent), source]
+    command = [sys.executable, "-c", TRACE]
     runs = [subprocess.run(command, capture_output=True, text=True, check=True, timeout=60,
-                           env={"PYTHONHASHSEED": seed}).stdout for seed in ("1", "2")]
+                           env={"PYTHONHASHSEED": seed, "PYTHONPATH": f"{ROOT}:{SRC}"}).stdout
+            for seed in ("1", "2")]
     assert runs[0] == runs[1]
     assert int(runs[0].split()[0]) > 300

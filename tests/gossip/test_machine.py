@@ -8,9 +8,11 @@ import os
 from pathlib import Path
 
 import pytest
-from gossip_stage import Stage
 
-SCRIPTS = sorted((Path(__file__).parent.parent / "golden" / "gossip").glob("*.txt"))
+from tests.gossip.scripts import Stage
+from tests.paths import GOLDEN
+
+SCRIPTS = sorted((GOLDEN / "gossip").glob("*.txt"))
 
 
 def play(script: str) -> str:

@@ -2,7 +2,6 @@
 """What a peer sends may be anything: it never raises, and never breaks a property."""
 
 import pytest
-from gossip_world import SEC, World
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -24,6 +23,7 @@ from synod.gossip.messages import (
     is_sensible,
 )
 from synod.gossip.timing import ATTRIBUTES_BYTES_MAX, ATTRIBUTES_MAX, BUCKETS, COUNT_MAX
+from tests.gossip.world import SEC, World
 
 NAMES = [NodeName(name) for name in ("n1", "n2", "n3", "stranger", "no name", "x" * 70)]
 names = st.sampled_from(NAMES)

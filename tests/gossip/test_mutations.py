@@ -9,8 +9,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 import pytest
-from gossip_storm import cluster, death, loss, news, partition, stalls, starvation, weather
-from gossip_world import SEC, ViolationError
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
@@ -23,8 +21,9 @@ from synod.gossip.messages import Profile, Rumour, Suspect
 from synod.gossip.myself import Myself
 from synod.gossip.opinions import Opinions
 from synod.gossip.suspicion import Suspicion
-
-from .test_machine import SCRIPTS, play
+from tests.gossip.fuzz import cluster, death, loss, news, partition, stalls, starvation, weather
+from tests.gossip.test_machine import SCRIPTS, play
+from tests.gossip.world import SEC, ViolationError
 
 Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}

@@ -6,11 +6,12 @@ import subprocess
 import threading
 import xml.etree.ElementTree as ElementTree
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-PROGRAM = Path(__file__).parents[2] / "packaging/tree/usr/sbin/fence_synod_lab"
+from tests.paths import ROOT
+
+PROGRAM = ROOT / "packaging/tree/usr/sbin/fence_synod_lab"
 SECRET = "0123456789abcdef"
 
 

@@ -13,7 +13,9 @@ from pathlib import Path
 
 import pytest
 
-WAIT = Path(__file__).resolve().parents[2] / "libexec/synod-wait"
+from tests.paths import ROOT
+
+WAIT = ROOT / "libexec/synod-wait"
 
 
 class ScriptedAgent:

@@ -2,7 +2,6 @@
 """A state and its image are one to every later command."""
 
 from dataclasses import fields, replace
-from pathlib import Path
 
 import msgpack
 import pytest
@@ -19,6 +18,7 @@ from synod.model.rows import Grant, Row
 from synod.model.snapshot import Imager, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
+from tests.paths import GOLDEN
 
 NODES = [NodeName(name) for name in ("a", "b", "c")]
 UNITS = [UnitName(name) for name in ("db.service", "web.service", "all.service")]
@@ -224,7 +224,7 @@ def test_specs_that_are_known_are_not_built_again() -> None:
 
 def test_the_first_version_is_read() -> None:
     """What it wrote; a change of the format that breaks this breaks the next start after an upgrade."""
-    golden = Path(__file__).parent.parent / "golden" / "model" / "format-1.state"
+    golden = GOLDEN / "model/format-1.state"
     assert decode_state(golden.read_bytes()) == founded()
 
 

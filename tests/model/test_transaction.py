@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.transaction: what an end leads to; tests/engine/test_dependencies.py has the rest."""
+"""synod.model.transaction: what an end leads to; tests/scenarios/dependencies has the rest."""
 
 import pytest
 

@@ -33,8 +33,7 @@ from synod.net.settings import StreamSettings
 from synod.net.streams import StreamPool
 from synod.net.tls import joining_context, server_context
 from synod.net.tokens import Token, hash_secret, matches, new_token
-
-from .conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, Cluster, Log, Node, new_identity
+from tests.net.conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, Cluster, Log, Node, new_identity
 
 FIRST = Member(name=NodeName("a"), address=LOOPBACK, port=1, role="voter", certificate_fingerprint="f")
 SHORT = Usec(300 * USEC_PER_MSEC)

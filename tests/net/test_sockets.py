@@ -15,10 +15,8 @@ import pytest
 
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.net.sockets import connect, explain, plain_address
-
-from .conftest import LOOPBACK
-
-SOURCES = Path(__file__).parents[2] / "src"
+from tests.net.conftest import LOOPBACK
+from tests.paths import SRC
 
 
 async def test_a_connected_socket_is_tuned_against_delay_and_vanished_peers() -> None:
@@ -105,6 +103,6 @@ wait_until(True)
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_a_busy_machine_answers_and_one_that_vanished_does_not() -> None:
     result = subprocess.run(("unshare", "--net", sys.executable, "-B", "-c", VANISHING), text=True,
-                            env=os.environ | {"PYTHONPATH": str(SOURCES)}, capture_output=True, timeout=30,
+                            env=os.environ | {"PYTHONPATH": str(SRC)}, capture_output=True, timeout=30,
                             check=True)
     assert result.stdout.split() == ["True", "False", "True"]

@@ -23,8 +23,7 @@ from synod.net.frames import encode_frame
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
 from synod.net.streams import PeerAddress
 from synod.net.tls import ALPN_PEER, client_context
-
-from .conftest import FOREIGN, LOOPBACK, QUICK, WAIT_SEC, Cluster, Node, new_identity
+from tests.net.conftest import FOREIGN, LOOPBACK, QUICK, WAIT_SEC, Cluster, Node, new_identity
 
 A, B = NodeName("a"), NodeName("b")
 

@@ -9,8 +9,7 @@ import pytest
 from synod.base.errors import PeerError
 from synod.net.keys import TlsIdentity
 from synod.net.tls import client_context, joining_context, server_context
-
-from .conftest import AUTHORITY, FOREIGN, new_identity
+from tests.net.conftest import AUTHORITY, FOREIGN, new_identity
 
 IDENTITY = new_identity("a")
 

@@ -23,8 +23,8 @@ import pytest
 from synod.base.errors import TimedOutError
 from synod.lab import remains
 from synod.lab.cluster import DIRECTORY, Lab
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parent.parent.parent
 NODES = ("node1", "node2", "node3")
 SPARES = ("node4", "node5")
 """Machines with the package that are no members of the shared cluster."""

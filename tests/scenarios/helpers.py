@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Words in which the scenarios of this folder are written."""
+"""Helpers that the scenarios share: unit specs, simulated clusters and queries of their state."""
 
 import os
 from collections.abc import Callable

@@ -10,13 +10,12 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from scenario import SEC, cluster, on, synodctl, systemctl, u, where
-
 from synod.base.ids import UnitName
 from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
 from synod.sim.core.clock import Dice
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, cluster, on, synodctl, systemctl, u, where
 
 UNITS: Final = ("db", "web", "app")
 PULLS: Final = ("requires", "binds_to", "wants", "upholds")

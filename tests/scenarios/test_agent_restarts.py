@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, cluster, on, u, where
 
 from synod.engine.fencing.watchdog import FUSE
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.core.clock import Dice
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, cluster, on, u, where
 
 NAMES: Final = ("disk", "db", "web")
 ORDERED: Final = ("requires", "binds_to", "part_of", "wants", "upholds", "requisite")

@@ -10,11 +10,11 @@ from random import Random
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 KEYS: Final = ("requires", "binds_to", "part_of", "wants")
 PLACES: Final = (("b", 1), ("c", 1), ("b", None), ("c", None), ("bc", None))

@@ -6,10 +6,8 @@ The outcomes of one node are recorded: ``make conformance`` writes them, and pla
 
 import itertools
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
-from scenario import MSEC, SEC
 
 from conformance.judge import Outcome, difference, read
 from conformance.matrix import RULES, SLOW_SEC, STOP_SEC, Cell, Rule, cells
@@ -23,8 +21,10 @@ from synod.model.unit_state import DOWN_JOBS
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import Call, World
+from tests.paths import GOLDEN
+from tests.scenarios.helpers import MSEC, SEC
 
-RECORD = read(Path(__file__).parent.parent / "golden/conformance/trixie.jsonl")
+RECORD = read(GOLDEN / "conformance/trixie.jsonl")
 NODES = {"db": "a", "web": "b", "app": "c"}
 ELSEWHERE = ("job timeout", "cancel")
 """What the simulated PID 1 does not know; real nodes do."""

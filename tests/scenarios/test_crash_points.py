@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import Epoch, NodeName
 from synod.engine.protocol.effects import Effect, FeedFuse, Send
@@ -22,6 +21,7 @@ from synod.model.saved_state import Memo
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 
 def pair(key: str = "requires", *, everywhere: str = "", is_up: bool = True) -> World:

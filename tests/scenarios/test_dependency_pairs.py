@@ -2,11 +2,11 @@
 """Two keys together; the matrix has one at a time. What is expected is what systemd 257 does on one node."""
 
 import pytest
-from scenario import SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StopUnits
 from synod.model.commands import Desired
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 
 def chain(key: str, instances: int | None) -> World:

@@ -2,7 +2,6 @@
 """Every fault in every phase of a dependency, in the simulator; ``make faults-phases`` has real nodes."""
 
 import pytest
-from scenario import MSEC, SEC
 
 from faults_phases.cells import (
     ALL,
@@ -35,6 +34,7 @@ from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import MSEC, SEC
 
 STATES = {
     "activating": STARTING, "active": UP, "deactivating": STOPPING_NOW, "inactive": DOWN, "failed": DOWN,

@@ -5,7 +5,6 @@ import cProfile
 from collections import Counter
 
 import pytest
-from scenario import DB, MSEC, SEC, cluster, node_of, on, synodctl, systemctl
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
@@ -23,6 +22,7 @@ from synod.model.rows import NodeRow
 from synod.sim.fuzz import make_storm, play
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.scenarios.helpers import DB, MSEC, SEC, cluster, node_of, on, synodctl, systemctl
 
 SECONDS = 10
 

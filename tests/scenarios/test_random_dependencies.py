@@ -1,17 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Keys and commands drawn at random (mixture.py): also with mishaps, moves, Conflicts= and Upholds=."""
+"""Keys and commands drawn at random (random_units.py): also with mishaps, moves, Conflicts= and Upholds=."""
 
 import itertools
 from functools import partial
 from typing import Final
 
 import pytest
-from mixture import KEYS, NEEDS, PULLS, STOPS, UNITS, Mixture
-from scenario import MSEC, SEC, synodctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo
+from tests.scenarios.helpers import MSEC, SEC, synodctl, u, where
+from tests.scenarios.random_units import KEYS, NEEDS, PULLS, STOPS, UNITS, Mixture
 
 LAYOUTS: Final = ("abc", "abc", "abb", "aab", "aba", "aaa")
 CHANGES: Final = ("move", "move", "drain", "reboot", "power loss")

@@ -4,14 +4,13 @@
 import cProfile
 from collections import Counter
 
-from scenario import SEC, behave, cluster, node_of, on, spec, systemctl, u
-
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import Barriers
 from synod.engine.units.reporter import Reporter
 from synod.model.spec_index import PIECE_UNITS
 from synod.planner.units.placer import Board
 from synod.planner.units.plan import decide
+from tests.scenarios.helpers import SEC, behave, cluster, node_of, on, spec, systemctl, u
 
 
 def questions_for_each(width: int) -> float:

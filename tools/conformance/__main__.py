@@ -3,7 +3,7 @@
 
 Prints every cell that differs, with the reason if there is one, and as the last line one JSON object. Both
 outcomes go to build/conformance/. Exit status 1 when a cell differs without a reason. With ``--record`` only
-the one node is played, and becomes what tests/engine/test_conformance.py holds the simulated cluster to.
+the one node is played, and becomes what tests/scenarios/test_conformance.py holds the simulated cluster to.
 """
 
 import argparse

@@ -2,24 +2,24 @@
 """Every fault in every phase of a dependency, on real nodes and in the simulator.
 
 What BlueChi fails at on the same test bed, and where it is held against this cluster (``PHASE x FAULT`` is a
-cell of the matrix, the others are tests in tests/system):
+cell of the matrix, the others are tests in tests/nodes):
 
 the provider goes down first when it is stopped
-    stopping x kill-leader, test_first_path::test_stop_of_the_provider_stops_the_dependant_first
+    stopping x kill-leader, jobs/test_start_stop::test_stop_of_the_provider_stops_the_dependant_first
 a power loss of the provider's node never stops what is bound to it
     running x power-provider
 an orderly poweroff of the provider's node is not told
-    test_life::test_poweroff_of_the_provider_stops_the_dependant_first
+    cluster/test_life_cycle::test_poweroff_of_the_provider_stops_the_dependant_first
 a start hangs while the provider's node is down
     late x power-provider, late x alone-provider
 after a restart of the controller nobody notices that the provider crashes, and a stop aborts it
-    test_faults::test_all_agents_killed_at_once_touch_no_unit, stopping x kill-all
+    cluster/test_faults::test_all_agents_killed_at_once_touch_no_unit, stopping x kill-all
 after it a provider with StopWhenUnneeded= is stopped under what needs it
     running x kill-all, running x kill-leader
 so it is when the dependant is cut off
     running x alone-dependant, running x cut-both
 a cold boot races with the agent
-    test_life::test_all_nodes_go_down_and_come_up_at_once
+    cluster/test_life_cycle::test_all_nodes_go_down_and_come_up_at_once
 a boot without the provider's node never ends
-    test_life::test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back
+    cluster/test_life_cycle::test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back
 """

@@ -9,8 +9,7 @@ import pytest
 from synod.agent.local.linter import VERIFY, lint
 from synod.config.finding import Severity
 from synod.config.verify.linter import verify
-
-SOURCE = Path(__file__).resolve().parents[2] / "src"
+from tests.paths import SRC
 
 
 async def test_all_but_remarks_come_back(tmp_path: Path) -> None:
@@ -19,7 +18,7 @@ async def test_all_but_remarks_come_back(tmp_path: Path) -> None:
     for number in range(50):
         (units / f"{number}.service").write_text("[X-Synod]\n[Service]\nExecStart=/bin/db\nKillMode=none\n")
     synodctl = (sys.executable, "-Bc", "from synod.cli.main import main; main()")
-    found = await lint(("env", f"SYNOD_ROOT={tmp_path}", f"PYTHONPATH={SOURCE}", *synodctl, *VERIFY[-2:]))
+    found = await lint(("env", f"SYNOD_ROOT={tmp_path}", f"PYTHONPATH={SRC}", *synodctl, *VERIFY[-2:]))
     serious = [str(one) for one in verify(tmp_path) if one.severity is not Severity.INFO]
     assert list(map(str, found)) == serious
     assert 50 == len(found) < len(verify(tmp_path))

@@ -4,7 +4,6 @@ import threading
 from pathlib import Path
 
 import pytest
-from cli_agent import ScriptedAgent, Synodctl, final
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -13,6 +12,7 @@ from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.cli.common import client
 from synod.cli.common.client import AgentError, Answer, MisunderstoodError, Question, ask
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NOT_RUNNING = "the agent of this node is not running; start it with: systemctl start synod.service"
 PATIENT = Usec(10 * USEC_PER_SEC)

@@ -9,14 +9,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from cli_agent import Synodctl
 
 from synod.base.ids import Index, Term
 from synod.log.wal import snapshots
 from synod.log.wal.files import put_in_place
+from tests.cli.scripted_agent import Synodctl
+from tests.paths import GOLDEN
 
 NOBODY = 65534
-GOLDEN = Path(__file__).parent.parent / "golden/store/format-2.wal"
+GOLDEN_LOG = GOLDEN / "wal/format-2.wal"
 CURE = "'synodctl leave --force' there and 'synodctl remove' elsewhere, then let it join again\n"
 
 
@@ -24,8 +25,8 @@ CURE = "'synodctl leave --force' there and 'synodctl remove' elsewhere, then let
 def log(tmp_path: Path) -> Iterator[Path]:
     """A good log with its snapshot; nothing may change it but the test."""
     path = tmp_path / "wal"
-    shutil.copy(GOLDEN, path)
-    shutil.copy(snapshots.snapshot_of(GOLDEN), snapshots.snapshot_of(path))
+    shutil.copy(GOLDEN_LOG, path)
+    shutil.copy(snapshots.snapshot_of(GOLDEN_LOG), snapshots.snapshot_of(path))
     yield path
     assert not path.with_name("wal.new").exists()
 

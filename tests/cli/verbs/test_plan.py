@@ -6,7 +6,6 @@ from base64 import b64encode
 from pathlib import Path
 
 import pytest
-from cli_agent import ScriptedAgent, Synodctl, final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.commands import Desired, DrainNode, Found, NodeState, ReportSpecs, SetNode, SpecReport, Wish
@@ -14,6 +13,7 @@ from synod.model.rows import Grant, NodeRow, Row
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NODE, DB = NodeName("node1"), UnitName("db.service")
 

@@ -2,10 +2,9 @@
 import json
 from pathlib import Path
 
-from cli_agent import Synodctl
-
 from synod.config.schema import SETTINGS
 from synod.config.settings import load_settings
+from tests.cli.scripted_agent import Synodctl
 
 
 def test_without_files_everything_is_default(root: Path, synodctl: Synodctl) -> None:

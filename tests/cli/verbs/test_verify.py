@@ -2,7 +2,7 @@
 import json
 from pathlib import Path
 
-from cli_agent import Synodctl
+from tests.cli.scripted_agent import Synodctl
 
 
 def write(path: Path, text: str) -> Path:

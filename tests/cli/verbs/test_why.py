@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from cli_agent import ScriptedAgent, Synodctl, final
 
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.log.protocol.effects import Persist
@@ -32,6 +31,7 @@ from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.whatif import counterfactual
+from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NODE, DB = NodeName("node1"), UnitName("db.service")
 ANSWER = {"unit": DB, "text": "no node may run db.service (node1: the node is drained)", "nodes": {"node1": {

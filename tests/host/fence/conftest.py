@@ -50,3 +50,8 @@ def device() -> Callable[..., FenceDevice]:
         return parse_device(Path("/etc/synod/fence.d/rack.fence"), text.encode())[0]
 
     return make
+
+
+@pytest.fixture
+def _bounded() -> None:
+    """Overrides the time limit of tests/host: fence agents run under timeouts of their own."""

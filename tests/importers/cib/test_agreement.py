@@ -18,8 +18,8 @@ from synod.importers.cib.load import Loaded, load
 from synod.importers.cib.parse.document import read
 from synod.importers.cib.translate.annotate import translate
 from synod.planner.pacemaker.schedule import plan
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 SUITE = ROOT.parent / "shared" / "peers" / "pacemaker-scheduler"
 GOALS = {1: 1.0, 2: 0.97, 3: 0.85}
 

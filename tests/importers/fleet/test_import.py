@@ -13,9 +13,10 @@ from synod.cli.main import run, synodctl
 from synod.config.finding import Severity
 from synod.config.ini import FILE_BYTES_MAX
 from synod.config.verify.linter import verify
+from tests.paths import GOLDEN
 
-GOLDEN = Path(__file__).parent.parent / "golden/fleet"
-SHOP = GOLDEN / "shop"
+FLEET = GOLDEN / "fleet"
+SHOP = FLEET / "shop"
 
 
 def call(*words: str | Path) -> str:
@@ -26,7 +27,7 @@ def call(*words: str | Path) -> str:
 
 def test_golden() -> None:
     found = call(SHOP).replace(f"{SHOP}/", "")
-    file = GOLDEN / "shop.txt"
+    file = FLEET / "shop.txt"
     if os.environ.get("SYNOD_REWRITE"):
         file.write_text(found)
     assert found == file.read_text()

@@ -8,7 +8,9 @@ from types import ModuleType
 
 import pytest
 
-PROGRAM = Path(__file__).resolve().parents[2] / "libexec/synod-address"
+from tests.paths import ROOT
+
+PROGRAM = ROOT / "libexec/synod-address"
 
 
 @pytest.fixture(scope="session")

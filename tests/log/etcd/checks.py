@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What must hold after every step of every node, whatever the world did. Knows neither faults nor etcd.
 
-The properties are those of tests/ledger that are not about how Raft does it, with the same names.
+The properties are those of tests/log/raft that are not about how Raft does it, with the same names.
 """
 
 from collections.abc import Sequence

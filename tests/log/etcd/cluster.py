@@ -3,8 +3,6 @@
 
 from itertools import count
 
-from etcd_model import Etcd, Json
-
 from synod.agent.member.log_backend import PATIENT
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
@@ -18,6 +16,7 @@ from synod.sim.fuzz import Storm, make_storm
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.log.etcd.model import Etcd, Json
 
 DELAY_USEC = 3 * USEC_PER_MSEC
 

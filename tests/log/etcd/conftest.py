@@ -1,15 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Let the modules here share their worlds: tests are no package. One etcd serves the tests of a module."""
+"""One etcd serves the tests of a module."""
 
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-from etcd_servers import Certificates, Servers, running
+from tests.log.etcd.servers import Certificates, Servers, running
 
 
 @pytest.fixture(scope="module")

@@ -7,10 +7,6 @@ import time
 from collections import deque
 from collections.abc import Callable
 
-from etcd_judge import Judge
-from etcd_servers import Servers
-from etcd_world import Dice, Host
-
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.etcd.machine import EtcdLog
@@ -18,6 +14,9 @@ from synod.log.protocol.effects import Ask, Committed, Install, ProposalRejected
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Compact, Event, Propose, Tick
 from synod.log.runtime.etcd_gateway import Gateway
+from tests.log.etcd.checks import Judge
+from tests.log.etcd.servers import Servers
+from tests.log.etcd.world import Dice, Host
 
 WAIT_SEC = 20.0
 

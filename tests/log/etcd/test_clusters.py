@@ -2,7 +2,6 @@
 """Whole clusters on an etcd: what they owe their units, whatever happens to either."""
 
 import pytest
-from etcd_cluster import Service, make_etcd_storm
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
@@ -12,6 +11,7 @@ from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.fuzz import play
 from synod.sim.world import World
+from tests.log.etcd.cluster import Service, make_etcd_storm
 
 DB = UnitName("db.service")
 WEB = UnitName("web.service")

@@ -2,7 +2,8 @@
 """Random storms between nodes and their etcd; a failure names its seed, which reproduces it."""
 
 import pytest
-from etcd_world import Storm
+
+from tests.log.etcd.world import Storm
 
 SEEDS = 100
 PER_TEST = 25

@@ -4,8 +4,6 @@
 from typing import Any
 
 import pytest
-from etcd_model import Etcd
-from etcd_world import Dice
 
 from synod.base.ids import Index, NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
@@ -45,6 +43,8 @@ from synod.log.protocol.events import (
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.stored import Stored
 from synod.log.protocol.timing import PAYLOAD_BYTES_MAX
+from tests.log.etcd.model import Etcd
+from tests.log.etcd.world import Dice
 
 KEYS = Keys("/p")
 PEER = NodeName("b")

@@ -6,7 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from etcd_servers import Servers
 
 from synod.agent.member.log_backend import Log, contradiction, open_log
 from synod.agent.member.log_migration import Migration
@@ -21,6 +20,7 @@ from synod.host.paths import Paths
 from synod.log.protocol.effects import Ask, Effect, Install, Persist, Role
 from synod.log.protocol.events import Persisted, Tick
 from synod.log.runtime.clock import now
+from tests.log.etcd.servers import Servers
 
 NAMES = tuple(map(NodeName, "abc"))
 CLOSED = LogClosed(

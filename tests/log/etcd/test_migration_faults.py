@@ -6,7 +6,6 @@ real etcd.
 """
 
 import pytest
-from etcd_cluster import Service
 
 from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
@@ -24,6 +23,7 @@ from synod.sim.convergence import attend, calm
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.log.etcd.cluster import Service
 
 KEYS = Keys("/synod/sim")
 UNITS = [UnitName(name) for name in ("db.service", "web.service")]

@@ -3,9 +3,6 @@
 
 from typing import Any
 
-from etcd_model import Etcd
-from etcd_servers import Servers
-
 from synod.log.etcd import requests
 from synod.log.etcd.requests import (
     COMPACTION,
@@ -26,6 +23,8 @@ from synod.log.etcd.requests import (
     watch,
 )
 from synod.log.protocol.events import Outcome
+from tests.log.etcd.model import Etcd
+from tests.log.etcd.servers import Servers
 
 LEASE = object()
 """Stands for the id of the last lease."""

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from etcd_judge import ViolationError
 
 from synod.base.ids import Index
 from synod.log.etcd import election, reader
@@ -22,8 +21,8 @@ from synod.log.etcd.writer import Writer
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.log.protocol.effects import Committed
 from synod.log.protocol.entries import ReqId
-
-from .test_storms import weather
+from tests.log.etcd.checks import ViolationError
+from tests.log.etcd.test_fuzz import weather
 
 Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}

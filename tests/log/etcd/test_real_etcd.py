@@ -5,14 +5,13 @@ import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from etcd_judge import Judge
-from etcd_members import Member, until
-from etcd_servers import Servers, running
-
 from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import COMPACTION, TXN, compaction, read, txn
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import ReadIndexRequest, TransferLeadership
+from tests.log.etcd.checks import Judge
+from tests.log.etcd.members import Member, until
+from tests.log.etcd.servers import Servers, running
 
 KEYS = Keys("/synod/test")
 

@@ -6,9 +6,6 @@ import random
 from collections.abc import Callable
 from hashlib import sha256
 
-from etcd_judge import Judge
-from etcd_model import Etcd, Json
-
 from synod.base.ids import Index, NodeName
 from synod.base.usec import Usec
 from synod.log.etcd.machine import EtcdLog
@@ -28,6 +25,8 @@ from synod.log.protocol.events import (
 )
 from synod.sim.core import clock
 from synod.sim.machine.disk import Disk
+from tests.log.etcd.checks import Judge
+from tests.log.etcd.model import Etcd, Json
 
 MSEC = 1000
 

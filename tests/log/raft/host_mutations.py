@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import pytest
-from core_mutations import caught_by
 
 from synod.base.errors import StorageError
 from synod.log.protocol.effects import Committed, Install, Persist
@@ -20,6 +19,7 @@ from synod.sim.log.clients import Clients, Registers
 from synod.sim.log.disk import Disk
 from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
+from tests.log.raft.core_mutations import caught_by
 
 _FORGOTTEN = ("one vote per term", "leader completeness", "state machine safety", "durability",
               "election safety", "log matching", "linearizability")

@@ -4,7 +4,6 @@
 from dataclasses import replace
 
 import pytest
-from core_mutations import TWO_TRUTHS, caught_by
 
 from synod.base.ids import Index, NodeName, Term
 from synod.log.protocol.dedup import EffectiveRequests
@@ -18,6 +17,7 @@ from synod.log.raft.follower import Following
 from synod.log.raft.snapshot_transfer import Incoming
 from synod.log.raft.state import State
 from synod.sim.log.host import Host
+from tests.log.raft.core_mutations import TWO_TRUTHS, caught_by
 
 
 @caught_by("exactly once", "one order")

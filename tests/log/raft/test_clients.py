@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Whoever proposes gets one answer."""
 
-from ledger_stage import Stage
-
 from synod.base.ids import NodeName
 from synod.log.protocol.effects import Committed, ProposalRejected
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Receive, Several
 from synod.log.protocol.messages import ForwardRefused
+from tests.log.raft.scripts import Stage
 
 A, B = NodeName("A"), NodeName("B")
 

@@ -8,9 +8,11 @@ import os
 from pathlib import Path
 
 import pytest
-from ledger_stage import Stage
 
-SCRIPTS = sorted((Path(__file__).parent.parent / "golden" / "ledger").glob("*.txt"))
+from tests.log.raft.scripts import Stage
+from tests.paths import GOLDEN
+
+SCRIPTS = sorted((GOLDEN / "raft").glob("*.txt"))
 
 
 def play(script: str) -> str:

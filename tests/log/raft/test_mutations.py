@@ -3,16 +3,14 @@
 
 from functools import cache
 
-import host_mutations
 import pytest
-import snapshot_mutations
-from core_mutations import MUTATIONS
 
 from synod.sim.core.violation import ViolationError
 from synod.sim.log.fuzz import make_storm
 from synod.sim.log.fuzz import play as weather
-
-from .test_machine import SCRIPTS, play
+from tests.log.raft import host_mutations, snapshot_mutations
+from tests.log.raft.core_mutations import MUTATIONS
+from tests.log.raft.test_machine import SCRIPTS, play
 
 REGISTERED = host_mutations, snapshot_mutations  # each registers its own in MUTATIONS
 

@@ -2,16 +2,13 @@
 """Clusters of three members, one for each engine that can be had here."""
 
 import asyncio
-import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-from log_cluster import Cluster, EmbeddedCluster
-from log_etcd import EtcdCluster
+from tests.log.runtime.cluster import Cluster, EmbeddedCluster
+from tests.log.runtime.etcd_cluster import EtcdCluster
 
 LIMIT_SEC = 60.0
 

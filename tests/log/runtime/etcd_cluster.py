@@ -2,10 +2,7 @@
 """Three machines with a member of the log and one of Debian's etcd each, which live and die together."""
 
 import asyncio
-import sys
 from pathlib import Path
-
-from log_cluster import Cluster
 
 from synod.base.ids import NodeName
 from synod.log.etcd.keys import Keys
@@ -15,10 +12,8 @@ from synod.log.protocol.events import Answered, Outcome
 from synod.log.runtime.driver import Driver
 from synod.log.runtime.etcd import EtcdPerformer, open_log
 from synod.log.runtime.ordered import OrderedLog
-
-sys.path.insert(0, str(Path(__file__).parent.parent / "etcd"))
-
-from etcd_servers import Servers
+from tests.log.etcd.servers import Servers
+from tests.log.runtime.cluster import Cluster
 
 PREFIX = "/contract"
 

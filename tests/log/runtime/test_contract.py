@@ -6,7 +6,6 @@ import contextlib
 import itertools
 
 import pytest
-from log_cluster import Cluster, find, take
 
 from synod.base.errors import NotQuorateError, RefusedError, SynodError
 from synod.base.ids import NodeName
@@ -25,6 +24,7 @@ from synod.log.runtime.ordered import (
     Position,
     TooLargeError,
 )
+from tests.log.runtime.cluster import Cluster, find, take
 
 IMPATIENT = Usec(1)
 NOTICE_SEC = 5.0

@@ -11,7 +11,6 @@ from functools import partial
 from itertools import count
 
 import pytest
-from log_cluster import Cluster, EmbeddedCluster
 
 from synod.base.ids import Term
 from synod.base.usec import Usec
@@ -27,6 +26,7 @@ from synod.log.runtime.driver import Driver
 from synod.log.runtime.history import History, Row
 from synod.log.runtime.ordered import Position
 from synod.log.runtime.writer import LogWriter
+from tests.log.runtime.cluster import Cluster, EmbeddedCluster
 
 from . import test_contract as contract
 

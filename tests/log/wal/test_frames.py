@@ -3,7 +3,6 @@ import msgpack
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from store_samples import MINE, write, writes
 
 from synod.base.ids import Index, NodeName, Term
 from synod.log.protocol.effects import Persist
@@ -20,6 +19,7 @@ from synod.log.wal.frames import (
     encode_header,
     encode_writes,
 )
+from tests.log.wal.samples import MINE, write, writes
 
 
 def frame_of(number: int, *items: Persist) -> bytes:

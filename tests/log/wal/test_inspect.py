@@ -4,7 +4,6 @@ import os
 from pathlib import Path
 
 import pytest
-from store_samples import MINE, NAMES, write
 
 from synod.base.errors import StorageError
 from synod.base.ids import Index, Term
@@ -15,6 +14,7 @@ from synod.log.wal.frames import HEADER_BYTES_MAX
 from synod.log.wal.inspect import check, dump, look_back
 from synod.log.wal.replay import read_log
 from synod.log.wal.wal import Wal, create
+from tests.log.wal.samples import MINE, NAMES, write
 
 
 @pytest.fixture

@@ -6,8 +6,6 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from power import Power
-from store_samples import MINE, NAMES, write
 
 from synod.base.errors import LostError, StorageError
 from synod.base.ids import Index, NodeName, Term
@@ -18,6 +16,9 @@ from synod.log.protocol.snapshot import Heard, Snapshot
 from synod.log.wal import snapshots
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import Wal, create
+from tests.log.wal.power_loss import Power
+from tests.log.wal.samples import MINE, NAMES, write
+from tests.paths import GOLDEN
 
 ITEMS = [write(1), write(2), write(3), write(4, term=2), write(5, term=2)]
 
@@ -79,7 +80,7 @@ def test_a_snapshot_that_the_log_does_not_hold_leaves_nothing_of_it(tmp_path: Pa
 def test_a_log_of_the_first_format_is_read_and_goes_on(tmp_path: Path) -> None:
     """The file was written by the first version, before there were snapshots."""
     path = tmp_path / "log"
-    shutil.copy(Path(__file__).parent.parent / "golden" / "store" / "format-1.wal", path)
+    shutil.copy(GOLDEN / "wal/format-1.wal", path)
     found = recover(path)
     assert found.snapshot is None
     assert [(entry.index, entry.term) for entry in found.entries] == [(1, 1), (2, 1), (3, 2)]

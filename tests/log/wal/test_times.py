@@ -4,11 +4,11 @@
 from pathlib import Path
 
 import pytest
-from store_samples import write
 
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import Index
 from synod.log.wal.times import entry_at, forget, moment_of, note, times_of
+from tests.log.wal.samples import write
 
 END = Index(6)
 

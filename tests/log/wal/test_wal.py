@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from store_samples import MINE, meaning, write, writes
 
 from synod.base.errors import LostError, StorageError
 from synod.base.ids import NodeName
@@ -18,9 +17,10 @@ from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Durable
 from synod.log.wal.frames import BODY_BYTES_MAX, Identity, encode_frame, encode_header, encode_writes
 from synod.log.wal.wal import Recovered, Wal, create
+from tests.log.wal.samples import MINE, meaning, write, writes
+from tests.paths import ROOT, SRC
 
-HERE = str(Path(__file__).parent)
-SOURCE = next(entry for entry in sys.path if entry.endswith("src"))
+ENVIRONMENT = {**os.environ, "PYTHONPATH": f"{ROOT}:{SRC}"}
 
 relaxed = settings(max_examples=60, deadline=None,
                    suppress_health_check=[HealthCheck.function_scoped_fixture])
@@ -258,8 +258,7 @@ def test_a_closed_log_takes_nothing(tmp_path: Path) -> None:
 FILL = textwrap.dedent("""
     import sys
     from pathlib import Path
-    sys.path[:0] = sys.argv[2:]
-    from store_samples import MINE, write
+    from tests.log.wal.samples import MINE, write
     from synod.base.errors import LostError, StorageError
     from synod.log.wal.wal import Wal, create
     path = Path(sys.argv[1], "log")
@@ -280,7 +279,7 @@ FILL = textwrap.dedent("""
 
 def fill(*command: str) -> tuple[int, int, str]:
     """Fill what there is; return the writes acknowledged, those recovered, and the error."""
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+    done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=60, check=True)
     count, recovered, message = done.stdout.split(" ", 2)
     return int(count), int(recovered), message
 
@@ -289,22 +288,22 @@ def fill(*command: str) -> tuple[int, int, str]:
 def test_a_full_file_system_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     script = 'mount -t tmpfs -o size=64k none "$1" && exec "$2" -c "$3" "$1" "$4" "$5"'
     count, recovered, message = fill("unshare", "--mount", "sh", "-c", script, "sh", str(tmp_path),
-                                     sys.executable, FILL, HERE, SOURCE)
+                                     sys.executable, FILL)
     assert 10 < count == recovered
     assert "No space left on device; free some space" in message
 
 
 def test_a_file_size_limit_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     limit = "import resource\nresource.setrlimit(resource.RLIMIT_FSIZE, (65536, 65536))\n"
-    count, recovered, message = fill(sys.executable, "-c", limit + FILL, str(tmp_path), HERE, SOURCE)
+    count, recovered, message = fill(sys.executable, "-c", limit + FILL, str(tmp_path))
     assert 10 < count == recovered
     assert "File too large; free some space" in message
 
 
 def test_a_killed_writer_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     script = FILL.replace("count += 1", "count += 1; print(count, flush=True)")
-    command = [sys.executable, "-c", script, str(tmp_path), HERE, SOURCE]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as writer:
+    command = [sys.executable, "-c", script, str(tmp_path)]
+    with subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.PIPE) as writer:
         assert writer.stdout is not None
         acknowledged = [int(writer.stdout.readline()) for _ in range(50)]
         writer.kill()

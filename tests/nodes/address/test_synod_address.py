@@ -5,15 +5,14 @@ import os
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
 from synod.lab.cluster import Lab
+from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-TOP = Path(__file__).resolve().parents[2]
 V4, V6 = "10.77.0.100-24", "2001:db8:77::100-64"
 MACS = {"node1": "02:00:0a:4d:00:01", "node2": "02:00:0a:4d:00:02"}
 # Much above what is promised: it must hold on any machine, and the figures are printed.
@@ -67,8 +66,8 @@ def unit(instance: str) -> str:
 
 @pytest.fixture(scope="module", params=["bookworm", "trixie"])
 def booted(request: pytest.FixtureRequest) -> Iterator[Lab]:
-    subprocess.run((TOP / "packaging/build-deb", TOP / "build"), check=True, timeout=300)
-    (deb,) = (TOP / "build").glob("synod_*_all.deb")
+    subprocess.run((ROOT / "packaging/build-deb", ROOT / "build"), check=True, timeout=300)
+    (deb,) = (ROOT / "build").glob("synod_*_all.deb")
     with Lab(f"addr{request.param[0]}") as lab:
         lab.up(nodes=2, release=request.param, deb=deb)
         yield lab

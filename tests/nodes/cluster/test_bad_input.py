@@ -12,8 +12,7 @@ import pytest
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.net.authority import create_authority, create_key, create_request, issue
-
-from .conftest import NODES, ONE_RELEASE, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
 
 # None of this depends on the release of systemd.
 pytestmark = [pytest.mark.system, ONE_RELEASE]

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster
 
 pytestmark = pytest.mark.system
 

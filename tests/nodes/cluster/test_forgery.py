@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

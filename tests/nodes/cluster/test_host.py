@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import STOPPED, STOPPING, Cluster
+from tests.nodes.conftest import STOPPED, STOPPING, Cluster
 
 pytestmark = pytest.mark.system
 

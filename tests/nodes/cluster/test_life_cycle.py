@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster, deb
+from tests.nodes.conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster, deb
 
 pytestmark = pytest.mark.system
 

@@ -10,8 +10,7 @@ import pytest
 
 from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
 from synod.lab.cluster import Lab
-
-from .conftest import LABS, NODES, Cluster, deb, join_all
+from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
 
 pytestmark = pytest.mark.system
 

@@ -3,13 +3,12 @@
 
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from synod.lab import remains
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parent.parent.parent
 WORDS = ("systemctl start web", "the start of web is refused", "killed with -9", "node2 loses its power",
          "node2 comes back: no second copy", "synodctl why", "poweroff of node1")
 """What README says that is shown."""

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A part of ``make conformance``: dependencies on real nodes against what systemd did on one.
 
-tests/engine/test_conformance.py has the whole matrix, in the simulated cluster.
+tests/scenarios/test_conformance.py has the whole matrix, in the simulated cluster.
 """
 
-from pathlib import Path
 
 import pytest
 
@@ -12,12 +11,12 @@ from conformance.judge import difference, read
 from conformance.matrix import cells
 from conformance.reasons import intended
 from conformance.stage import play_across
-
-from .conftest import ONE_RELEASE, Cluster
+from tests.nodes.conftest import ONE_RELEASE, Cluster
+from tests.paths import GOLDEN
 
 pytestmark = pytest.mark.system
 
-RECORD = read(Path(__file__).parent.parent / "golden/conformance/trixie.jsonl")
+RECORD = read(GOLDEN / "conformance/trixie.jsonl")
 EVENTS = ("stop", "restart")
 RULES = (
     "Requires=", "Requisite=", "BindsTo=", "PartOf=", "Upholds=", "Conflicts=", "StopWhenUnneeded=",

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A part of ``make faults-phases``: one fault in every phase of a dependency, on real nodes.
 
-tests/engine/test_phases.py has the whole matrix, in the simulated cluster.
+tests/scenarios/test_fault_phases.py has the whole matrix, in the simulated cluster.
 """
 
 from dataclasses import replace
@@ -11,8 +11,7 @@ import pytest
 from faults_phases.cells import FAULTS
 from faults_phases.judge import complaints
 from faults_phases.stage import Stage
-
-from .conftest import ONE_RELEASE, Cluster
+from tests.nodes.conftest import ONE_RELEASE, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -3,7 +3,7 @@
 
 import pytest
 
-from .conftest import Cluster
+from tests.nodes.conftest import Cluster
 
 pytestmark = pytest.mark.system
 

@@ -8,8 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from synod.base.exits import ExitStatus
-
-from .conftest import ONE_RELEASE, SPARES, Cluster
+from tests.nodes.conftest import ONE_RELEASE, SPARES, Cluster
 
 pytestmark = pytest.mark.system
 

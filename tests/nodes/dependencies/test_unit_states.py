@@ -7,8 +7,7 @@ import pytest
 
 from synod.base.ids import UnitName
 from synod.model.snapshot import decode_state
-
-from .conftest import STARTED, STOPPED, Cluster
+from tests.nodes.conftest import STARTED, STOPPED, Cluster
 
 pytestmark = pytest.mark.system
 

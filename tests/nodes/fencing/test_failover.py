@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
 from witness.stamps import Copy, copies, install, overlaps
-
-from .conftest import LABS, NODES, Cluster, deb, join_all
 
 pytestmark = pytest.mark.system
 

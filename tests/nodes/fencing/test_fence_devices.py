@@ -10,10 +10,9 @@ import pytest
 
 from synod.lab import fence
 from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
+from tests.nodes.fencing.test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
 from witness.stamps import copies, install, overlaps
-
-from .conftest import LABS, NODES, Cluster, deb, join_all
-from .test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
 
 pytestmark = pytest.mark.system
 

@@ -9,11 +9,10 @@ import pytest
 
 from synod.lab import fence
 from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, Cluster, deb
+from tests.nodes.fencing.test_failover import STARTS_SEC, newest
+from tests.nodes.fencing.test_witness import PAIR, place
 from witness.stamps import copies, install, overlaps
-
-from .conftest import LABS, Cluster, deb
-from .test_failover import STARTS_SEC, newest
-from .test_pair import PAIR, place
 
 pytestmark = pytest.mark.system
 

@@ -8,10 +8,9 @@ from collections.abc import Iterator
 import pytest
 
 from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, Cluster, deb
+from tests.nodes.fencing.test_failover import DB, STARTS_SEC, WEB, newest
 from witness.stamps import copies, install, overlaps
-
-from .conftest import LABS, Cluster, deb
-from .test_failover import DB, STARTS_SEC, WEB, newest
 
 pytestmark = pytest.mark.system
 

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from .conftest import NODES, STARTED, STARTING, Cluster
+from tests.nodes.conftest import NODES, STARTED, STARTING, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from .conftest import NODES, STARTED, STOPPED, STOPPING, Cluster
+from tests.nodes.conftest import NODES, STARTED, STOPPED, STOPPING, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import ONE_RELEASE, Cluster
+from tests.nodes.conftest import ONE_RELEASE, Cluster
 
 pytestmark = pytest.mark.system
 

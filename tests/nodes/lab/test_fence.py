@@ -5,18 +5,17 @@ import os
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
 from synod.lab import cgroup, fence, machine, remains, state
 from synod.lab.cluster import Lab
 from synod.lab.fence import Fault
+from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
 NAME = "testfence"
-TOP = Path(__file__).parents[2]
 SERVE = """import socket, time
 server = socket.create_server(("", 7000))
 print("up", flush=True)
@@ -45,8 +44,8 @@ print(type(result).__name__, result.reason)
 
 @pytest.fixture(scope="module")
 def booted() -> Iterator[Lab]:
-    subprocess.run((TOP / "packaging/build-deb", TOP / "build"), check=True, timeout=300)
-    (deb,) = (TOP / "build").glob("synod_*_all.deb")
+    subprocess.run((ROOT / "packaging/build-deb", ROOT / "build"), check=True, timeout=300)
+    (deb,) = (ROOT / "build").glob("synod_*_all.deb")
     with Lab(NAME) as made:
         made.up(nodes=3, deb=deb)
         yield made

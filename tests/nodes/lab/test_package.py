@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from synod.lab.cluster import Lab
+from tests.paths import ROOT
 
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-TOP = Path(__file__).parents[2]
 PLACES = ("/usr/bin/synodctl", "/usr/lib/synod/synodd", "/usr/lib/synod/synod-ask",
           "/usr/lib/synod/synod-wait", "/usr/lib/systemd/system-generators/synod-generator",
           "/usr/lib/systemd/system/synod.service", "/usr/lib/systemd/catalog/synod.catalog",
@@ -32,8 +32,8 @@ WatchdogSec=0
 
 @pytest.fixture(scope="module")
 def deb() -> Path:
-    subprocess.run((TOP / "packaging/build-deb", TOP / "build"), check=True, timeout=300)
-    (path,) = (TOP / "build").glob("synod_*_all.deb")
+    subprocess.run((ROOT / "packaging/build-deb", ROOT / "build"), check=True, timeout=300)
+    (path,) = (ROOT / "build").glob("synod_*_all.deb")
     return path
 
 
@@ -55,7 +55,7 @@ def test_the_same_sources_make_the_same_package_anywhere_and_only_once(tmp_path:
     for name in ("pyproject.toml", "LICENSE", "src", "units", "generators", "libexec", "man", "packaging"):
         for copy in ("one", "two"):
             (tmp_path / copy).mkdir(exist_ok=True)
-            subprocess.run(("cp", "-R", TOP / name, tmp_path / copy), check=True, timeout=60)
+            subprocess.run(("cp", "-R", ROOT / name, tmp_path / copy), check=True, timeout=60)
     built = []
     for copy in ("one", "two", "one"):
         command = (tmp_path / copy / "packaging/build-deb", tmp_path / copy / "build")

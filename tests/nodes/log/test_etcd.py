@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 
 from synod.lab.cluster import Lab
+from tests.nodes.conftest import LABS, NODES, Cluster, deb
+from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 from witness.stamps import copies, install, overlaps
-
-from .conftest import LABS, NODES, Cluster, deb
-from .etcd_nodes import CONF, settings, start_etcd
 
 pytestmark = pytest.mark.system
 

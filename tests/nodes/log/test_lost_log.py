@@ -7,8 +7,7 @@ import pytest
 
 from synod.agent.daemon import PORT_DEFAULT
 from synod.base.exits import ExitStatus
-
-from .conftest import ONE_RELEASE, Cluster
+from tests.nodes.conftest import ONE_RELEASE, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

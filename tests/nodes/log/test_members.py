@@ -3,12 +3,9 @@
 
 import os
 import random
-import sys
 from pathlib import Path
 
 import pytest
-
-sys.path.insert(0, str(Path(__file__).parent))
 
 from faults_log.engines import Embedded, Etcd
 from faults_log.kinds import KINDS, Kind
@@ -43,10 +40,11 @@ def test_every_history_has_an_order_and_nothing_acknowledged_is_lost(
 
 
 def test_a_member_that_does_not_sync_is_found_out_by_a_power_loss(tmp_path: Path) -> None:
-    found = wrong("hasty_member", ALL_POWER, tmp_path)
+    found = wrong("tests.nodes.log.no_sync_member", ALL_POWER, tmp_path)
     assert "lacks" in found
     assert "no order explains these answers" in found
 
 
 def test_a_member_that_reads_without_a_barrier_is_found_out(tmp_path: Path) -> None:
-    assert "no order explains these answers" in wrong("stale_member", FOLLOWER_CUT, tmp_path)
+    found = wrong("tests.nodes.log.stale_read_member", FOLLOWER_CUT, tmp_path)
+    assert "no order explains these answers" in found

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster
 
 pytestmark = pytest.mark.system
 

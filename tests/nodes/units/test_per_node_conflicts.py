@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from .conftest import STARTING, STOPPED, Cluster
+from tests.nodes.conftest import STARTING, STOPPED, Cluster
 
 pytestmark = pytest.mark.system
 

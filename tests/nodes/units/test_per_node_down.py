@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from .conftest import ONE_RELEASE, SPARES, STARTED, Cluster
+from tests.nodes.conftest import ONE_RELEASE, SPARES, STARTED, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

@@ -3,7 +3,7 @@
 
 import pytest
 
-from .conftest import STARTED, STARTING, Cluster
+from tests.nodes.conftest import STARTED, STARTING, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
 
 pytestmark = pytest.mark.system
 

@@ -7,7 +7,7 @@ from textwrap import dedent
 
 import pytest
 
-from .conftest import NODES, ONE_RELEASE, ROOT, STARTED, STARTING, STOPPED, STOPPING, Cluster
+from tests.nodes.conftest import NODES, ONE_RELEASE, ROOT, STARTED, STARTING, STOPPED, STOPPING, Cluster
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

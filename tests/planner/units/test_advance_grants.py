@@ -6,13 +6,13 @@ from dataclasses import fields, replace
 
 from hypothesis import given
 from hypothesis import strategies as st
-from plan_clusters import A, B, U, V, W, clusters, hold, make, spec_of
 
 from synod.model.commands import Desired, Observation, Observe, Wish
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.units.plan import concerned, plan, start_with_grants
+from tests.planner.clusters import A, B, U, V, W, clusters, hold, make, spec_of
 
 
 def at_rest(*specs: UnitSpec) -> ClusterState:

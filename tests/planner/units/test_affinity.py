@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from plan_clusters import NODES, U, V, clusters, hold, make, spec_of
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY, Preference
@@ -16,6 +15,7 @@ from synod.planner.core.facts import Cluster, Location, Node, Pair, Resource, Ro
 from synod.planner.pacemaker.schedule import plan as plan_by_core
 from synod.planner.units.placer import NATIVE, Board
 from synod.planner.units.plan import Placement, decide
+from tests.planner.clusters import NODES, U, V, clusters, hold, make, spec_of
 
 Scores = dict[NodeName, int]
 bans = st.dictionaries(st.sampled_from(NODES), st.just(-INFINITY), max_size=2)

@@ -8,7 +8,6 @@ from itertools import product
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from plan_clusters import NODES, A, B, U, V, W, hold, make, spec_of
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import Preference
@@ -21,6 +20,7 @@ from synod.model.state import ClusterState
 from synod.planner.units.placer import NATIVE, Board
 from synod.planner.units.plan import concerned, plan
 from synod.planner.whatif.dry_run import proofs, say, settle
+from tests.planner.clusters import NODES, A, B, U, V, W, hold, make, spec_of
 
 STEPS_MAX = 200
 SPREADS = ((), (), (Spread(attribute="zone"),), (Spread(attribute="name", most=1),))

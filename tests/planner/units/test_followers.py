@@ -6,7 +6,6 @@ from dataclasses import replace
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from plan_clusters import NODES, A, B, C, D, U, V, hold, make
 
 from synod.base.ids import NodeName
 from synod.model.attributes import Preference
@@ -18,6 +17,7 @@ from synod.model.unit_state import UP_STATES
 from synod.planner.units.plan import plan
 from synod.planner.whatif.counterfactual import counterfactual
 from synod.planner.whatif.dry_run import Rehearsal, settle
+from tests.planner.clusters import NODES, A, B, C, D, U, V, hold, make
 
 WAL = Preference(attribute="wal", value="@", score=1)
 ROLE = UnitSpec(unit=V, colocate_with=(U,), prefer=(WAL,))

@@ -5,9 +5,11 @@ import os
 from pathlib import Path
 
 import pytest
-from plan_stage import replay
 
-FILES = sorted((Path(__file__).parent.parent / "golden/plans").glob("*.txt"))
+from tests.paths import GOLDEN
+from tests.planner.scripts import replay
+
+FILES = sorted((GOLDEN / "plans").glob("*.txt"))
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)

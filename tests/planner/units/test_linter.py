@@ -6,15 +6,16 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from plan_stage import Stage
 
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
 from synod.model.commands import Desired, SetAttribute, Wish
+from tests.paths import TESTS
+from tests.planner.scripts import Stage
 
-CORPUS = Path(__file__).parent.parent / "config/corpus/bad"
+CORPUS = TESTS / "config/verify/corpus/bad"
 BLAMED = re.compile(r"^#: (?:contradiction|disjoint-nodes|too-few-nodes) .*\n.*\n", re.M)
 FILES = [
     path for path in sorted(CORPUS.rglob("*.service")) if BLAMED.search(path.read_text(errors="replace"))

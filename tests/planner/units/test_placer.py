@@ -3,8 +3,6 @@
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from plan_clusters import clusters
-from plan_stage import Stage, annotate
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
@@ -12,6 +10,8 @@ from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, Setback
 from synod.model.state import ClusterState
 from synod.planner.units.placer import Board, followers
+from tests.planner.clusters import clusters
+from tests.planner.scripts import Stage, annotate
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 

@@ -8,7 +8,6 @@ from typing import TypeVar
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from plan_clusters import UNITS, A, B, C, U, V, W, X, clusters, hold, make, spec_of
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import INFINITY, Preference
@@ -20,6 +19,7 @@ from synod.model.state import ClusterState
 from synod.planner.units.plan import Placement as Placing
 from synod.planner.units.plan import Withdrawal, decide, plan
 from synod.planner.whatif.dry_run import proofs, say, settle
+from tests.planner.clusters import UNITS, A, B, C, U, V, W, X, clusters, hold, make, spec_of
 
 T = TypeVar("T")
 Placement = dict[UnitName, tuple[NodeName, ...]]

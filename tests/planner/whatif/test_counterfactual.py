@@ -7,8 +7,6 @@ from itertools import combinations
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from plan_clusters import clusters, spec_of
-from plan_stage import Stage, annotate
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.commands import NodeState, RoleWish
@@ -20,6 +18,8 @@ from synod.planner.whatif.blockers import everywhere, on_node, whereabouts
 from synod.planner.whatif.counterfactual import Answer, attempt, counterfactual, find_stuck
 from synod.planner.whatif.dry_run import Rehearsal
 from synod.planner.whatif.remedies import Remedy
+from tests.planner.clusters import clusters, spec_of
+from tests.planner.scripts import Stage, annotate
 
 DB, WEB = UnitName("db.service"), UnitName("web.service")
 MOST = 8

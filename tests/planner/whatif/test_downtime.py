@@ -1,13 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synod.planner.whatif.downtime: who needs a unit is down for longer than it is."""
 
-from plan_clusters import U, V, W, X, make
-
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.spec import UnitSpec
 from synod.planner.whatif.downtime import Span, Times, downtimes
 from synod.planner.whatif.rollout import Action, Outcome
+from tests.planner.clusters import U, V, W, X, make
 
 A = (NodeName("a"),)
 

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from plan_clusters import clusters, few, spec_of
-from plan_stage import Stage, annotate
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import ClusterState
 from synod.planner.whatif.dry_run import settle
 from synod.planner.whatif.rollout import Action, Outcome, roll_out
+from tests.planner.clusters import clusters, few, spec_of
+from tests.planner.scripts import Stage, annotate
 
 A = NodeName("a")
 DB, WEB = UnitName("db.service"), UnitName("web.service")

@@ -9,8 +9,7 @@ from synod.engine.protocol.effects import LogClosed
 from synod.engine.protocol.requests import Drain, MoveLog
 from synod.model.snapshot import decode_state
 from synod.sim.world import World
-
-from .scenario import DB, SEC, cluster, synodctl, systemctl, u
+from tests.scenarios.helpers import DB, SEC, cluster, synodctl, systemctl, u
 
 MOVING = "the cluster's log is moving; try again in a moment"
 

@@ -2,12 +2,12 @@
 """Failback=: what becomes of a unit when the node that it prefers is back."""
 
 import pytest
-from scenario import SEC, becomes, cluster, row, spec, synodctl, systemctl, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, SayAttribute
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, becomes, cluster, row, spec, synodctl, systemctl, where
 
 
 def away(db: UnitSpec) -> World:

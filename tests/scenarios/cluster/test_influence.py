@@ -2,11 +2,11 @@
 """Influence=: whether a unit has a say in where those are that it goes with."""
 
 import pytest
-from scenario import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, SayAttribute
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 
 def pair(*, seed: int = 0, **keys: object) -> World:

@@ -2,13 +2,13 @@
 """A unit runs on when what it requires has failed, and could not start again: no needless move stops it."""
 
 import pytest
-from scenario import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 DB = on("db", "a", failure_limit=0)
 REFUSAL = "'{}.service' would not come back: it needs 'db.service', which is down; start that first"

@@ -4,7 +4,6 @@
 from collections.abc import Callable
 
 import pytest
-from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import Effect, WriteGrant
@@ -14,6 +13,21 @@ from synod.model.commands import TicketVerb
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 
 def running(**keys: object) -> World:

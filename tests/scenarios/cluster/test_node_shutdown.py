@@ -2,12 +2,24 @@
 """OnNodeShutdown=: whether a unit starts elsewhere when its node is shut down, or waits for it."""
 
 import pytest
-from scenario import SEC, Order, becomes, cluster, node_of, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine import status
 from synod.engine.protocol.requests import Drain, MoveTo, StopUnits
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    cluster,
+    node_of,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 FOR_EVER, A_MINUTE = None, 60 * SEC
 

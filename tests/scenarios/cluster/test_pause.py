@@ -1,7 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synodctl pause: the cluster does nothing of its own accord, and makes up for it afterwards."""
 
-from scenario import (
+from synod.base.ids import NodeName
+from synod.engine import status
+from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, SayTicket, StartUnits, StopUnits
+from synod.model.commands import TicketVerb
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     SEC,
     becomes,
     cluster,
@@ -14,13 +20,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.engine import status
-from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, SayTicket, StartUnits, StopUnits
-from synod.model.commands import TicketVerb
-from synod.model.spec import UnitSpec
-from synod.sim.world import World
 
 WEB = spec("web", requires="db", after="db")
 

@@ -2,7 +2,25 @@
 """Where units go: drain, move, leave, join, Instances=, partners, differing annotations."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine import status
+from synod.engine.protocol.requests import (
+    Adopt,
+    ConfirmOff,
+    Drain,
+    Leave,
+    MoveTo,
+    Remove,
+    RestartUnits,
+    SayAttribute,
+    StartUnits,
+    StopUnits,
+)
+from synod.model.commands import Desired, NodeState, RoleWish
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     DB,
     MSEC,
     SEC,
@@ -23,24 +41,6 @@ from scenario import (
     voters,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine import status
-from synod.engine.protocol.requests import (
-    Adopt,
-    ConfirmOff,
-    Drain,
-    Leave,
-    MoveTo,
-    Remove,
-    RestartUnits,
-    SayAttribute,
-    StartUnits,
-    StopUnits,
-)
-from synod.model.commands import Desired, NodeState, RoleWish
-from synod.sim.world import World
 
 
 def drain(world: World, node: str, *, is_drained: bool = True) -> int | None:

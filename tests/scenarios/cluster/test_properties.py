@@ -2,13 +2,13 @@
 """What administrators choose for the whole cluster: where units go that could be anywhere."""
 
 import pytest
-from scenario import Order, cluster, node_of, spec, synodctl, systemctl, where
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine import status
 from synod.engine.protocol.requests import SayAttribute, SayProperty
 from synod.sim.world import World
+from tests.scenarios.helpers import Order, cluster, node_of, spec, synodctl, systemctl, where
 
 NAMES = ("one", "two", "three", "four")
 

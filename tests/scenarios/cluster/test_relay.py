@@ -2,7 +2,6 @@
 """Two nodes have no stream, and a third one hears both: dependencies hold by way of it."""
 
 import pytest
-from scenario import SEC, Order, becomes, behave, cluster, node_of, on, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import Effect
@@ -10,6 +9,7 @@ from synod.engine.protocol.events import Event, Received
 from synod.engine.protocol.messages import Relay
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, Order, becomes, behave, cluster, node_of, on, systemctl, u, where
 
 A, B, C = map(NodeName, "abc")
 CUTS = {"a to b": [(A, B)], "b to a": [(B, A)], "both ways": [(A, B), (B, A)]}

@@ -1,12 +1,23 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A node that gets the state in one piece: what runs goes on, and nothing is done from what is past."""
 
-from scenario import SEC, becomes, node_of, on, row, spec, synodctl, systemctl, u, voters, where
-
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import SayAttribute, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    node_of,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    voters,
+    where,
+)
 
 
 def compacting(*specs: UnitSpec, nodes: str = "abc", joiners: str | None = None) -> World:

@@ -2,7 +2,6 @@
 """What gossip says of a silent node: it may put a conclusion off, and proves nothing."""
 
 import pytest
-from scenario import MSEC, SEC, cluster, said, spec, systemctl, where
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
@@ -14,6 +13,7 @@ from synod.gossip.members import Status
 from synod.model.rows import LEASE_USEC
 from synod.sim.machine.agent import Agent
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, cluster, said, spec, systemctl, where
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 

@@ -2,7 +2,14 @@
 """Ticket=: a unit runs while the cluster has what it needs."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.engine import status
+from synod.engine.protocol.requests import Drain, MoveTo, SayTicket, StartUnits, StopUnits
+from synod.model.commands import TicketVerb
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     SEC,
     Order,
     becomes,
@@ -18,13 +25,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.engine import status
-from synod.engine.protocol.requests import Drain, MoveTo, SayTicket, StartUnits, StopUnits
-from synod.model.commands import TicketVerb
-from synod.model.spec import UnitSpec
-from synod.sim.world import World
 
 DB = spec("db", tickets=("north",))
 FROZEN = spec("db", tickets=("north",), stops_without_ticket=False)

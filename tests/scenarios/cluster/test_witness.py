@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Two nodes, and a third that only votes; machines that nobody can prove to be off."""
 
-from scenario import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
-
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import status
@@ -10,6 +8,7 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
 from synod.model.commands import NodeState, RoleWish
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
 B = NodeName("b")
 

@@ -2,11 +2,24 @@
 """After= without a requirement waits while the earlier unit would have a job on one node, and no longer."""
 
 import pytest
-from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.sim.machine.bus import START_USEC
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 
 @pytest.mark.parametrize("instances", [1, None])

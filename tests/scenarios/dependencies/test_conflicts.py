@@ -2,10 +2,10 @@
 """One start that reaches both sides of a Conflicts=: who is left out is as in systemd.unit(5)."""
 
 import pytest
-from scenario import SEC, Order, behave, cluster, on, systemctl, u, where
 
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, Order, behave, cluster, on, systemctl, u, where
 
 INSTANCES = pytest.mark.parametrize("instances", [1, None])
 

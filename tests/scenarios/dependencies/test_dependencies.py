@@ -2,7 +2,14 @@
 """The rest of systemd.unit(5)'s dependencies, across nodes."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.config.terms import parse_share, split_share
+from synod.engine.protocol.requests import Drain, ReleaseHold, StartUnits, StopUnits
+from synod.model.commands import Desired
+from synod.model.placement import Share
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -20,13 +27,6 @@ from scenario import (
     voters,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.config.terms import parse_share, split_share
-from synod.engine.protocol.requests import Drain, ReleaseHold, StartUnits, StopUnits
-from synod.model.commands import Desired
-from synod.model.placement import Share
-from synod.sim.world import World
 
 
 def pair(**keys: object) -> World:

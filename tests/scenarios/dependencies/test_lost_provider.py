@@ -2,10 +2,10 @@
 """The stop of a provider that is gone raises no barrier: what requires it is stopped all the same."""
 
 import pytest
-from scenario import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
 STOP = StopUnits(unit=u("db"), is_waiting=True)

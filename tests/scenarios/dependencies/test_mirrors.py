@@ -2,13 +2,13 @@
 """The life of a mirror: it is there for who runs here, stays for a while, and is no word of a provider."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 from synod.engine.dependencies.mirrors import LINGER_USEC
 from synod.model.unit_state import bound_of, mirror_of
 from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import UP
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 
 def running(key: str) -> World:

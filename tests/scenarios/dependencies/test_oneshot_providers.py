@@ -4,7 +4,16 @@
 from dataclasses import replace
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.protocol.events import UnitSeen
+from synod.engine.protocol.requests import MoveTo, Place, RestartUnits, SayAttribute, StartUnits
+from synod.model.commands import Desired
+from synod.model.transaction import CIRCLES_MAX
+from synod.model.unit_state import LocalUnit
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -21,15 +30,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine.protocol.events import UnitSeen
-from synod.engine.protocol.requests import MoveTo, Place, RestartUnits, SayAttribute, StartUnits
-from synod.model.commands import Desired
-from synod.model.transaction import CIRCLES_MAX
-from synod.model.unit_state import LocalUnit
-from synod.sim.world import World
 
 
 def prepared(**keys: object) -> World:

@@ -2,10 +2,10 @@
 """A provider with Instances=all that is up, but not as often or not where a unit means it."""
 
 import pytest
-from scenario import SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.config.terms import parse_share
 from synod.engine.protocol.requests import StartUnits, StopUnits
+from tests.scenarios.helpers import SEC, becomes, behave, cluster, on, synodctl, systemctl, u, where
 
 MEANINGS = {
     "db+2": {"shares": (parse_share("", u("db"), "2"),)},

@@ -2,13 +2,13 @@
 """A start and the end of its provider that cross: the agent knows of one of them only."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.context.view import Desk
 from synod.engine.protocol.requests import Drain
 from synod.model.unit_state import bound_of
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 STEP = 100
 

@@ -2,11 +2,11 @@
 """An order is waited for as long as its answer can come, and no longer."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import RestartUnits, StartUnits
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, u, where
 
 
 def restarting() -> tuple[World, Call]:

@@ -2,7 +2,6 @@
 """What an exclusive unit requires has no mirror: its gate waits for it, and the barrier stops the unit."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, node_of, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import Received
@@ -12,6 +11,19 @@ from synod.model.commands import Desired
 from synod.model.unit_state import mirror_of
 from synod.sim.machine.unit_files import UP
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 
 def pair(instances: int | None = 1, after: str = "db") -> World:

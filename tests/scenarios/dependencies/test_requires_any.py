@@ -2,10 +2,22 @@
 """RequiresAny=: a stop goes on to the unit, and to its parts, only from the last of its providers."""
 
 import pytest
-from scenario import SEC, Order, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 KINDS = pytest.mark.parametrize(("users", "providers"), [(1, 1), (1, None), (None, 1), (None, None)])
 

@@ -2,11 +2,23 @@
 """A unit runs on after the end of what it requires; then that is stopped, or another provider restarted."""
 
 import pytest
-from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
 

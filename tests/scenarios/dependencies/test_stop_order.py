@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.dependencies.graph import hosts
@@ -14,6 +13,7 @@ from synod.engine.protocol.requests import Drain
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, node_of, on, systemctl, u, where
 
 SLOW_USEC: Final = 3 * SEC
 """Of the follower's stop: longer than a stop is waited for that has no job."""

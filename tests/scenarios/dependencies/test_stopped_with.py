@@ -2,13 +2,13 @@
 """What has gone down with a unit comes back with its start, and with no other word on it."""
 
 import pytest
-from scenario import SEC, becomes, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import MoveTo, Request, SayTicket, StartUnits, StopUnits
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, becomes, cluster, on, synodctl, systemctl, u, where
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
 STOP = StopUnits(unit=u("db"), is_waiting=True)

@@ -4,13 +4,13 @@
 from dataclasses import replace
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.status import list_bounds
 from synod.model.commands import Fenced, NodeState, Proof, SetNode
 from synod.model.snapshot import decode_state, encode_state
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 B = NodeName("b")
 LONG = 20 * SEC

@@ -2,7 +2,17 @@
 """Agents, nodes, links and the quorum come and go, in every phase of a start and of a stop."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import DevicesLoaded, Tick
+from synod.engine.protocol.requests import ConfirmOff, SayAttribute, StartUnits, StopUnits
+from synod.log.protocol.entries import ReqId
+from synod.model.commands import Desired, NodeState, Wish, encode_command
+from synod.model.state import ClusterState
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     DB,
     MSEC,
     SEC,
@@ -22,16 +32,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine.fencing.watchdog import FUSE
-from synod.engine.protocol.events import DevicesLoaded, Tick
-from synod.engine.protocol.requests import ConfirmOff, SayAttribute, StartUnits, StopUnits
-from synod.log.protocol.entries import ReqId
-from synod.model.commands import Desired, NodeState, Wish, encode_command
-from synod.model.state import ClusterState
-from synod.sim.world import World
 
 
 def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0, nodes: str = "abc") -> World:

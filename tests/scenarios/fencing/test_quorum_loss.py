@@ -4,7 +4,6 @@
 from itertools import combinations
 
 import pytest
-from scenario import MSEC, SEC, cluster, node_of, row, said, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
@@ -13,6 +12,19 @@ from synod.engine.protocol.events import ClientGone
 from synod.engine.protocol.requests import ConfirmOff
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    cluster,
+    node_of,
+    row,
+    said,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 
 def with_devices(*specs: UnitSpec) -> World:

@@ -2,9 +2,9 @@
 """A renewal of the lease counts however late it comes, and never for longer than the lease."""
 
 import pytest
-from scenario import MSEC, SEC, becomes, cluster, node_of, on, systemctl, u, where
 
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, node_of, on, systemctl, u, where
 
 
 def running() -> World:

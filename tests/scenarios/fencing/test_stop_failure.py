@@ -2,7 +2,22 @@
 """OnStopFailure=: a unit that does not end keeps its grant, or costs its node a reset."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine import status
+from synod.engine.context.proposals import Proposals
+from synod.engine.dependencies.publisher import Exports
+from synod.engine.dependencies.restart_deps import Along
+from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.protocol.effects import RunJob
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import Drain, PauseAll, StartUnits, StopUnits
+from synod.model.placement import Share
+from synod.model.spec import UnitSpec
+from synod.model.unit_state import LocalUnit, hold_of
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -19,21 +34,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine import status
-from synod.engine.context.proposals import Proposals
-from synod.engine.dependencies.publisher import Exports
-from synod.engine.dependencies.restart_deps import Along
-from synod.engine.dependencies.stop_barrier import Barriers
-from synod.engine.protocol.effects import RunJob
-from synod.engine.protocol.events import DevicesLoaded
-from synod.engine.protocol.requests import Drain, PauseAll, StartUnits, StopUnits
-from synod.model.placement import Share
-from synod.model.spec import UnitSpec
-from synod.model.unit_state import LocalUnit, hold_of
-from synod.sim.world import World
 
 STUCK = [{"linger_usec": 3600 * SEC}, {"stuck": 1000}]
 """A process that no signal ends, and a unit that is still up after its stop job, such as a mount in use."""

@@ -2,7 +2,6 @@
 """The bounds that synodctl prints: added up from what is configured, and never exceeded in the simulator."""
 
 import pytest
-from scenario import SEC, cluster, on, spec, systemctl, u
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
@@ -17,6 +16,7 @@ from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, cluster, on, spec, systemctl, u
 
 A, B, C = map(NodeName, "abc")
 ONE = UnitName("one.service")

@@ -4,7 +4,6 @@
 from collections.abc import Iterator
 
 import pytest
-from scenario import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
@@ -15,6 +14,7 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, PauseAll, StartUnits
 from synod.model.commands import NodeState
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
 A, B = NodeName("a"), NodeName("b")
 

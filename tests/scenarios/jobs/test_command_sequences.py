@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.sim.core.clock import Dice
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 HOMES: Final = {"db": "b", "web": "c"}
 COMMANDS: Final = tuple(itertools.product(("start", "stop", "restart", "crash", "kill agent"), HOMES))

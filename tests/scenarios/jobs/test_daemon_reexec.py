@@ -2,13 +2,13 @@
 """PID 1 executes itself anew (daemon-reexec): what it was asked just then, it may never have taken."""
 
 import pytest
-from scenario import MSEC, SEC, becomes, cluster, on, row, spec, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import hold_of
 from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, becomes, cluster, on, row, spec, synodctl, systemctl, u, where
 
 
 def run_until_asked(world: World, what: str) -> list[str]:

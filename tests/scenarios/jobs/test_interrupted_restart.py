@@ -4,7 +4,15 @@
 from itertools import product
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.cluster.departure import Farewell
+from synod.engine.protocol.requests import MoveTo, StartUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import DRAIN
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     behave,
@@ -19,14 +27,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine.cluster.departure import Farewell
-from synod.engine.protocol.requests import MoveTo, StartUnits
-from synod.model.commands import Desired
-from synod.model.unit_state import DRAIN
-from synod.sim.world import World
 
 FIRST_HALF, SECOND_HALF = 100 * MSEC, 600 * MSEC
 

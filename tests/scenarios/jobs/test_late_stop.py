@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from scenario import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u, where
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
@@ -17,6 +16,7 @@ from synod.engine.protocol.requests import MoveTo, ReleaseHold, RestartUnits, St
 from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, bound_of, mirror_of
 from synod.sim.world import World
+from tests.scenarios.helpers import BOUND_WEB, MSEC, SEC, behave, cluster, on, row, synodctl, u, where
 
 KEYS = pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
 PROVIDER = LocalUnit(unit=u("db"), active="active")

@@ -4,7 +4,19 @@
 from types import SimpleNamespace
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.stop_barrier import NOBODY
+from synod.engine.jobs.cancel import STAY_USEC
+from synod.engine.jobs.stale_awaits import Leftovers
+from synod.engine.protocol.requests import Drain, Place, StopUnits
+from synod.model.commands import Desired
+from synod.model.unit_state import LocalUnit, mirror_of
+from synod.sim.machine.unit_files import GRANT
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     DB,
     MSEC,
     SEC,
@@ -24,18 +36,6 @@ from scenario import (
     voters,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine.context.view import Desk
-from synod.engine.dependencies.stop_barrier import NOBODY
-from synod.engine.jobs.cancel import STAY_USEC
-from synod.engine.jobs.stale_awaits import Leftovers
-from synod.engine.protocol.requests import Drain, Place, StopUnits
-from synod.model.commands import Desired
-from synod.model.unit_state import LocalUnit, mirror_of
-from synod.sim.machine.unit_files import GRANT
-from synod.sim.world import World
 
 
 def state(world: World, node: str, name: str) -> str:

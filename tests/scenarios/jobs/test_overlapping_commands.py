@@ -5,12 +5,12 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, Order, behave, cluster, node_of, on, row, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, node_of, on, row, systemctl, u, where
 
 HOMES: Final = {"db": "b", "web": "c"}
 SLOW_USEC: Final = 1500 * MSEC

@@ -4,11 +4,11 @@
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 PACES: Final = [(0, ""), (4 * MSEC, ""), (15 * MSEC, ""), (0, "c"), (60 * MSEC, "c")]
 """The pause after each word, and who hears them late, and so in one breath."""

@@ -4,12 +4,24 @@
 import cProfile
 
 import pytest
-from scenario import SEC, becomes, cluster, node_of, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import GateQueued
 from synod.engine.protocol.requests import Drain, StartUnits
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    cluster,
+    node_of,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 
 def pair(*homes: str) -> World:

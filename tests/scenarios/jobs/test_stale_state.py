@@ -5,7 +5,6 @@ from dataclasses import replace
 from typing import Final
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.events import DevicesLoaded
@@ -13,6 +12,7 @@ from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired, NoOp, encode_command
 from synod.model.state import Change, ClusterState
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 PAUSES: Final = (100 * MSEC, 3 * SEC)
 """Before a node misses the others, and after."""

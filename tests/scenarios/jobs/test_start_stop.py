@@ -2,7 +2,12 @@
 """systemctl start, stop and restart on annotated units (architecture, section 4)."""
 
 import pytest
-from scenario import (
+
+from synod.base.messages import MessageId
+from synod.engine.protocol.requests import StartUnits
+from synod.model.commands import Desired
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     BOUND_WEB,
     DB,
     MSEC,
@@ -22,11 +27,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.messages import MessageId
-from synod.engine.protocol.requests import StartUnits
-from synod.model.commands import Desired
-from synod.sim.world import World
 
 
 def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0) -> World:

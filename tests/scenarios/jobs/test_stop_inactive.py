@@ -2,7 +2,6 @@
 """A stop of a unit that waits to be started on this node: it is inactive, and is to stay so."""
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, node_of, on, row, said, synodctl, systemctl, u, where
 
 from synod.base.messages import MessageId
 from synod.engine.cluster.departure import Farewell
@@ -12,6 +11,20 @@ from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import due_of
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    said,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 BOTH = pytest.mark.parametrize("instances", [1, None])
 

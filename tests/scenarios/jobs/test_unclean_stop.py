@@ -2,12 +2,24 @@
 """A stop may leave a unit failed: it is a stop all the same, also in the middle of a start."""
 
 import pytest
-from scenario import MSEC, SEC, becomes, behave, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import MoveTo, StopUnits
 from synod.model.commands import Desired
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 ENDS = pytest.mark.parametrize("is_unclean", [False, True])
 

@@ -7,7 +7,15 @@ from operator import eq
 from typing import Final
 
 import pytest
-from scenario import (
+
+from synod.base.messages import MessageId
+from synod.engine.jobs.cancel import STAY_USEC
+from synod.engine.jobs.start import Clients
+from synod.engine.jobs.stop import COMMIT_USEC
+from synod.model.commands import Desired
+from synod.model.unit_state import gate_of
+from synod.sim.world import Call, World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     behave,
@@ -22,14 +30,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.messages import MessageId
-from synod.engine.jobs.cancel import STAY_USEC
-from synod.engine.jobs.start import Clients
-from synod.engine.jobs.stop import COMMIT_USEC
-from synod.model.commands import Desired
-from synod.model.unit_state import gate_of
-from synod.sim.world import Call, World
 
 MOMENTS: Final = range(0, 16 * MSEC, MSEC // 2)
 """From a command until its unit has begun."""

@@ -2,11 +2,11 @@
 """synodctl start --wait with Instances=all: it waits for every node, and for none in vain."""
 
 import pytest
-from scenario import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import SEC, behave, cluster, on, synodctl, systemctl, u, where
 
 
 def start(world: World) -> Call:

@@ -2,12 +2,12 @@
 """synodctl stop --wait: success means that nothing of the unit runs."""
 
 import pytest
-from scenario import SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
 from synod.sim.world import Call, World
+from tests.scenarios.helpers import SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
 
 
 def everywhere(*nodes: str) -> World:

@@ -4,7 +4,16 @@
 from dataclasses import replace
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
+from synod.engine.protocol.requests import Adopt, Drain, StartUnits, StopUnits
+from synod.model.commands import Desired, NodeState
+from synod.model.spec import UnitSpec
+from synod.sim.machine.unit_files import GRANT, LEASE
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -20,15 +29,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.base.messages import MessageId
-from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
-from synod.engine.protocol.requests import Adopt, Drain, StartUnits, StopUnits
-from synod.model.commands import Desired, NodeState
-from synod.model.spec import UnitSpec
-from synod.sim.machine.unit_files import GRANT, LEASE
-from synod.sim.world import World
 
 A, B, C = map(NodeName, "abc")
 

@@ -1,13 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Manage=no: the cluster keeps two copies from running, and leaves all else to administrators."""
 
-from scenario import SEC, becomes, behave, cluster, node_of, on, row, spec, synodctl, systemctl, u, where
-
 from synod.base.ids import NodeName
 from synod.engine import status
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    SEC,
+    becomes,
+    behave,
+    cluster,
+    node_of,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 ALONE = spec("db", is_managed=False)
 

@@ -4,11 +4,11 @@
 from typing import Any
 
 import pytest
-from scenario import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 from synod.engine.units import on_exit
 from synod.model.commands import Interruption
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
 CAUSES = pytest.mark.parametrize(("node", "verb", "name"), [("a", "restart", "web"), ("b", "stop", "db")])
 

@@ -2,7 +2,13 @@
 """OnUnitFailure=: what becomes of a unit that has failed, and of those that need it."""
 
 import pytest
-from scenario import (
+
+from synod.engine import status
+from synod.engine.protocol.requests import PauseAll, StartUnits
+from synod.model.commands import Desired
+from synod.model.spec import Reaction, UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     SEC,
     Order,
     becomes,
@@ -17,12 +23,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.engine import status
-from synod.engine.protocol.requests import PauseAll, StartUnits
-from synod.model.commands import Desired
-from synod.model.spec import Reaction, UnitSpec
-from synod.sim.world import World
 
 STOP, IGNORE = Reaction.STOP, Reaction.IGNORE
 

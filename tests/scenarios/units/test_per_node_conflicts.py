@@ -4,7 +4,6 @@
 from dataclasses import replace
 
 import pytest
-from scenario import MSEC, SEC, Order, becomes, behave, cluster, on, row, spec, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName
 from synod.engine.context.proposals import PATIENCE_USEC
@@ -14,6 +13,21 @@ from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
 from synod.model.unit_state import gate_of
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
 
 RIVALS = pytest.mark.parametrize("instances", [1, None])
 

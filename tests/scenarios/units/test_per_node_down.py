@@ -5,12 +5,12 @@ For other units it is down all the same: it upholds nothing, and is nobody's req
 """
 
 import pytest
-from scenario import MSEC, SEC, cluster, on, row, synodctl, systemctl, u, where
 
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, cluster, on, row, synodctl, systemctl, u, where
 
 ENDS = pytest.mark.parametrize("end", ["stop", "crash"])
 

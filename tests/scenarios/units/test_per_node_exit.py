@@ -2,7 +2,14 @@
 """What follows from the ends of instances that need no grant (Instances=all), beyond the matrix."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.engine.protocol.events import UnitSeen
+from synod.engine.protocol.requests import StartUnits, StopUnits
+from synod.model.spec import Reaction
+from synod.model.unit_state import LocalUnit
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -17,13 +24,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.engine.protocol.events import UnitSeen
-from synod.engine.protocol.requests import StartUnits, StopUnits
-from synod.model.spec import Reaction
-from synod.model.unit_state import LocalUnit
-from synod.sim.world import World
 
 
 def alarmed(key: str) -> World:

@@ -4,7 +4,18 @@
 from dataclasses import replace
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.config.terms import parse_share
+from synod.engine.dependencies.mirrors import LINGER_USEC
+from synod.engine.dependencies.start_check import Prospect, Verdict
+from synod.engine.jobs.request_state import Waiting
+from synod.engine.protocol.requests import MoveTo, Place, StartUnits, StopUnits, Want
+from synod.engine.units.per_node import Deeds
+from synod.model.snapshot import decode_state, encode_state
+from synod.model.unit_state import LocalUnit
+from synod.sim.world import Call, World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -19,17 +30,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.config.terms import parse_share
-from synod.engine.dependencies.mirrors import LINGER_USEC
-from synod.engine.dependencies.start_check import Prospect, Verdict
-from synod.engine.jobs.request_state import Waiting
-from synod.engine.protocol.requests import MoveTo, Place, StartUnits, StopUnits, Want
-from synod.engine.units.per_node import Deeds
-from synod.model.snapshot import decode_state, encode_state
-from synod.model.unit_state import LocalUnit
-from synod.sim.world import Call, World
 
 EITHER = pytest.mark.parametrize("instances", [1, None])
 

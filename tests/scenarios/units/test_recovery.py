@@ -2,7 +2,13 @@
 """Units that fail: tried again in place, then elsewhere, then given up with the reason."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.engine import status
+from synod.engine.protocol.requests import MoveTo, SayAttribute, StartUnits
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -18,12 +24,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.engine import status
-from synod.engine.protocol.requests import MoveTo, SayAttribute, StartUnits
-from synod.model.spec import UnitSpec
-from synod.sim.world import World
 
 
 def running(*specs: UnitSpec) -> World:

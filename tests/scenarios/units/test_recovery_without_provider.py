@@ -7,12 +7,12 @@ Storms give a cluster ten minutes to come to rest, and do not see a wait that en
 from collections.abc import Callable
 
 import pytest
-from scenario import SEC, behave, cluster, on, said, synodctl, systemctl, u, where
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.engine.protocol.requests import MoveTo, StopUnits
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, behave, cluster, on, said, synodctl, systemctl, u, where
 
 
 def fail(world: World) -> None:

@@ -2,7 +2,12 @@
 """Annotations that are taken away, or lose their number, from a unit that runs under a grant."""
 
 import pytest
-from scenario import (
+
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import DevicesLoaded
+from synod.sim.machine.machine import Machine
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     BOUND_WEB,
     MSEC,
     SEC,
@@ -17,11 +22,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.engine.fencing.watchdog import FUSE
-from synod.engine.protocol.events import DevicesLoaded
-from synod.sim.machine.machine import Machine
-from synod.sim.world import World
 
 
 def forget(world: World, node: str, name: str) -> None:

@@ -2,7 +2,12 @@
 """Roles: a second unit that goes where an instance of the first one is, and promotes that."""
 
 import pytest
-from scenario import (
+
+from synod.base.ids import NodeName
+from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits, StopUnits
+from synod.model.spec import UnitSpec
+from synod.sim.world import World
+from tests.scenarios.helpers import (
     MSEC,
     SEC,
     Order,
@@ -15,11 +20,6 @@ from scenario import (
     u,
     where,
 )
-
-from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits, StopUnits
-from synod.model.spec import UnitSpec
-from synod.sim.world import World
 
 EVERYWHERE = spec("db", instances=None)
 THREE = spec("db", instances=3)

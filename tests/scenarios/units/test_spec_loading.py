@@ -2,10 +2,10 @@
 """A new agent is a member again long before it has read a thousand annotations; nobody is to notice."""
 
 import pytest
-from scenario import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 from synod.engine.protocol.requests import RestartUnits, StartUnits
 from synod.sim.world import World
+from tests.scenarios.helpers import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 READING_USEC = 30 * SEC
 """Longer than a fuse burns, a mirror lingers, and an agent may take to stop."""

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from scenario import MSEC, SEC, Order, behave, cluster, on, row, spec, systemctl, u, where
 
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
@@ -39,6 +38,7 @@ from synod.sim.fuzz import make_storm, play
 from synod.sim.machine.disk import Answer, Disk, Saved
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
+from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, row, spec, systemctl, u, where
 
 Patch = pytest.MonkeyPatch
 

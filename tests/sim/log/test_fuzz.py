@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What storms over the log are like, and how one is played again; tests/ledger/test_seeds.py plays many."""
+"""Fuzz runs of the log: their faults, and how a run is replayed; tests/log/raft/test_seeds.py plays many."""
 
 import os
 import subprocess

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The ordered log as its callers see it, whichever engine orders it.
 
-Every engine gives these guarantees; tests/log holds it to them.
+Every engine gives these guarantees; tests/log/runtime holds it to them.
 
 G1   One order: what the members deliver are prefixes of one sequence.
 G2   No gap and no repetition: positions grow, and a stream resumed after a position goes on with the next.

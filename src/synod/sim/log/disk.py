@@ -84,7 +84,7 @@ class Disk:
         return replay.stored.durable
 
     def begin_after(self, snapshot: Snapshot) -> None:
-        """Put a snapshot in its place, and the log that follows it; tests/store/power.py cuts that short."""
+        """Install a snapshot and the log that follows it; tests/log/wal/power_loss.py interrupts that."""
         stored = self._stored
         stored.begin_after(snapshot)
         self._snapshot = encode_snapshot(snapshot)

@@ -2,7 +2,7 @@
 """Nodes with disks that forget what was not written, in one thread and without a clock of their own.
 
 World carries out effects; when messages arrive and writes complete is decided by its subclasses: SeededWorld
-draws it from a seed, the golden scripts of tests/ledger say it word by word.
+draws it from a seed, the golden scripts of tests/log/raft say it word by word.
 """
 
 from collections.abc import Callable, Sequence
