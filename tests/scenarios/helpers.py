@@ -6,14 +6,17 @@ from collections.abc import Callable
 
 import pytest
 
-from synod.base.ids import UnitName
+from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.config.terms import parse_company, parse_condition, parse_preference, parse_use
 from synod.engine.node import Node
+from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import Request
+from synod.model.commands import NodeState
 from synod.model.rows import Row
 from synod.model.spec import UNIT_LISTS, UnitSpec
+from synod.model.state import ClusterState
 from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import Call, World
@@ -155,3 +158,39 @@ class Order:
     def index(self, text: str) -> int:
         """Return the place of the first line that begins so."""
         return next(place for place, line in enumerate(self.lines) if line.startswith(text))
+
+
+def places(world: World) -> tuple[str, str]:
+    return where(world, "db"), where(world, "web")
+
+
+def web_on_b_and_db_on_a(*, web: str = "requires", seed: int = 0, nodes: str = "abc") -> World:
+    keys = {web: "db", "after": "db"}
+    world = cluster(on("db", "a"), on("web", "b", **keys), nodes=nodes, seed=seed)
+    world.run(3 * SEC)  # until there are three voters
+    return world
+
+
+def state(world: World) -> ClusterState:
+    leader = world.leader()
+    assert leader is not None
+    assert leader.agent is not None
+    return leader.agent.node.state
+
+
+def state_of(world: World, node: str) -> NodeState:
+    leader = world.leader()
+    assert leader is not None
+    assert leader.agent is not None
+    return leader.agent.node.state.nodes[NodeName(node)].state
+
+
+def with_devices(world: World, target: str, behaviour: str, *fencers: str) -> None:
+    """Give nodes a device for another one, as a restart of their agents would make known."""
+    for name in fencers:
+        world[name].devices[NodeName(target)] = behaviour
+        agent = world[name].agent
+        assert agent is not None
+        agent.step(DevicesLoaded(targets=tuple(world[name].devices)))
+    world.run(2 * SEC)
+    assert not state(world).nodes[NodeName(target)].has_fuse

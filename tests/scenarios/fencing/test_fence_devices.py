@@ -1,0 +1,106 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Failover in a cluster that has fence devices."""
+
+import pytest
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.fencing.watchdog import FUSE
+from synod.engine.protocol.events import DevicesLoaded
+from synod.engine.protocol.requests import ConfirmOff
+from synod.model.commands import NodeState
+from tests.scenarios.helpers import (
+    SEC,
+    cluster,
+    node_of,
+    on,
+    said,
+    spec,
+    state,
+    state_of,
+    synodctl,
+    systemctl,
+    u,
+    where,
+    with_devices,
+)
+
+
+def test_with_a_device_units_run_on_without_a_quorum_and_move_when_it_confirms() -> None:
+    world = cluster(on("db", "b", "c"))
+    world.run(3 * SEC)
+    with_devices(world, "b", "works", "a", "c")
+    systemctl(world, "a", "start", "db")
+    assert where(world, "db") == "b"
+    assert world["b"].services.show(FUSE).active == "inactive"
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 5 * SEC)
+    assert state_of(world, "b") is NodeState.FENCED
+
+
+@pytest.mark.parametrize("cure", ["a device", "a word", "a word about a node whose lease is over"])
+def test_a_conflict_with_what_a_lost_node_may_still_run(cure: str) -> None:
+    """No lease ends a unit that runs everywhere: a device does, or somebody has to look."""
+    world = cluster(spec("db", instances=None), on("web", "b", conflicts="db"), on("app", "c"))
+    world.run(3 * SEC)
+    if cure == "a device":
+        with_devices(world, "c", "works", "a", "b")
+    assert systemctl(world, "c", "start", "db").status == 0
+    if "lease" in cure:
+        assert systemctl(world, "c", "start", "app").status == 0
+    world.run(SEC)
+    world["c"].power_cut()
+    world.run(15 * SEC)
+    assert state_of(world, "c") is (NodeState.FENCED if "lease" in cure else NodeState.LOST)
+    start = world.systemctl("b", "start", u("web"))
+    if cure != "a device":
+        world.run(3 * SEC)
+        text = node_of(world, "a").judge.verdict(u("web")).text
+        assert text.endswith("may still run on c; if that has no power: synodctl confirm-off c --yes")
+        assert synodctl(world, "a", ConfirmOff(node=NodeName("c"))).status == 0
+    assert world.wait(start).status == 0
+    assert where(world, "web") == "b"
+
+
+def test_one_device_switches_a_node_off_and_the_others_leave_it_alone() -> None:
+    world, done = cluster(on("db", "b", "c")), []
+    world.run(3 * SEC)
+    with_devices(world, "b", "works", "a", "c")
+    systemctl(world, "a", "start", "db")
+    for name in "ac":
+        switch = world[name].switch_off
+        world[name].switch_off = lambda target, switch=switch: (done.append(target), switch(target))[1]  # type: ignore[misc]
+    world["b"].power_cut()
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 5 * SEC)
+    world.run(10 * SEC)
+    assert done == ["b"]
+
+
+@pytest.mark.parametrize("behaviour", ["fails", "hangs"])
+def test_a_device_that_does_not_confirm_proves_nothing(behaviour: str) -> None:
+    world = cluster(on("db", "b", "c"))
+    world.run(3 * SEC)
+    with_devices(world, "b", behaviour, "a")
+    systemctl(world, "a", "start", "db")
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run(90 * SEC)
+    assert where(world, "db") == "b"
+    assert state_of(world, "b") is NodeState.LOST
+    assert any(said(machine, MessageId.FENCING_FAILED) for machine in world.machines.values())
+    with_devices(world, "b", "works", "c")
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 70 * SEC)
+
+
+def test_a_node_whose_last_device_is_gone_lights_its_fuse_before_it_promises_it() -> None:
+    world = cluster(on("db", "b", "c"))
+    world.run(3 * SEC)
+    with_devices(world, "b", "works", "c")
+    systemctl(world, "a", "start", "db")
+    world["c"].devices.clear()
+    assert world["c"].agent is not None
+    world["c"].agent.step(DevicesLoaded(targets=()))
+    world.run(2 * SEC)
+    assert state(world).nodes[NodeName("b")].has_fuse
+    assert world["b"].services.show(FUSE).active == "active"
+    world["b"].power_cut()
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 8 * SEC)

@@ -1,0 +1,443 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Annotations that differ between nodes, change, or are removed while instances run."""
+
+from dataclasses import replace
+
+import pytest
+
+from synod.base.ids import NodeName
+from synod.base.messages import MessageId
+from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
+from synod.engine.protocol.requests import Adopt, Drain, StartUnits, StopUnits
+from synod.model.commands import NodeState
+from synod.sim.machine.unit_files import GRANT
+from synod.sim.world import World
+from tests.scenarios.helpers import (
+    MSEC,
+    SEC,
+    Order,
+    becomes,
+    behave,
+    cluster,
+    on,
+    row,
+    said,
+    spec,
+    synodctl,
+    systemctl,
+    u,
+    where,
+)
+from tests.scenarios.units.annotations import A, B, C, alarms, annotate, runs
+
+# Drift
+
+
+def test_a_node_with_another_annotation_is_told_and_gets_nothing() -> None:
+    world = cluster(spec("db"))
+    world["c"].reload({u("db"): spec("db", priority=5)})
+    world.run(SEC)
+    (text,) = said(world["c"], MessageId.SPEC_DIFFERS, "db")
+    assert "synodctl adopt db.service --from c" in text
+    assert said(world["a"], MessageId.SPEC_DIFFERS, "db") == []
+    for name in "ab":
+        assert synodctl(world, "c", Drain(node=NodeName(name), is_drained=True)).status == 0
+    assert systemctl(world, "c", "start", "db").status == 1
+    assert synodctl(world, "a", Adopt(unit=u("db"), node=C)).status == 0
+    assert len(said(world["a"], MessageId.SPEC_DIFFERS, "db")) == 1
+    assert systemctl(world, "c", "start", "db").status == 0
+    assert where(world, "db") == "c"
+
+
+def test_while_nodes_disagree_the_stricter_number_counts() -> None:
+    world = cluster(spec("db", instances=3))
+    world["c"].reload({u("db"): spec("db", instances=1)})
+    world.run(SEC)
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    world.run(3 * SEC)
+    assert len(where(world, "db")) == 1
+    world["c"].reload({u("db"): spec("db", instances=3)})
+    becomes(world, lambda: len(where(world, "db")) == 3, "all three run")
+
+
+def test_fewer_instances_stop_nothing_and_start_nothing_more() -> None:
+    world = cluster(spec("db", instances=2))
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    becomes(world, lambda: len(where(world, "db")) == 2, "both run")
+    homes = where(world, "db")
+    annotate(world, spec("db", instances=1))
+    assert (where(world, "db"), runs(world, "db")) == (homes, 2)
+    assert any(text.startswith("conflict: db.service runs on") for text in alarms(world, "db"))
+    assert synodctl(world, "a", Drain(node=NodeName(homes[0]), is_drained=True)).status == 0
+    becomes(world, lambda: where(world, "db") == homes[1], "one is left, and none is started for it")
+    assert runs(world, "db") == 2
+
+
+def test_from_everywhere_to_one_copy_stops_nothing() -> None:
+    world = cluster(spec("db", instances=None))
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    becomes(world, lambda: where(world, "db") == "abc", "all run")
+    annotate(world, spec("db"))
+    assert (where(world, "db"), runs(world, "db")) == ("abc", 3)
+    (alarm,) = alarms(world, "db")
+    call = synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
+    assert (call.status, call.answer) == (1, alarm)
+    for name in "ab":
+        systemctl(world, name, "stop", "db")
+    becomes(world, lambda: len(row(world, "db").grants) == 1, "the last one is granted")
+    assert (where(world, "db"), runs(world, "db")) == ("c", 3)
+
+
+def test_an_adopted_limit_stops_nothing_that_ran_without_one() -> None:
+    world = cluster(spec("db", instances=None))
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    becomes(world, lambda: where(world, "db") == "abc", "all run")
+    annotate(world, spec("db"), "b")
+    assert synodctl(world, "a", Adopt(unit=u("db"), node=B)).status == 0
+    world.run(5 * SEC)
+    assert (where(world, "db"), runs(world, "db")) == ("abc", 3)
+    assert any(text.startswith("conflict: ") for text in alarms(world, "db"))
+
+
+def test_from_one_copy_to_everywhere_and_back_restarts_nothing() -> None:
+    world = cluster(spec("db"))
+    systemctl(world, "a", "start", "db")
+    annotate(world, spec("db", instances=None))
+    assert row(world, "db").grants == {}
+    becomes(world, lambda: where(world, "db") == "abc", "it is wanted, and it may run everywhere")
+    annotate(world, spec("db"))
+    assert (where(world, "db"), runs(world, "db")) == ("abc", 3)
+    assert any(text.startswith("conflict: ") for text in alarms(world, "db"))
+
+
+def test_a_provider_is_up_for_others_also_when_its_number_is_not_limited_any_more() -> None:
+    """Seed 65227: its grant was gone, and they held on to the word of that grant."""
+    world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
+    systemctl(world, "a", "start", "db")
+    annotate(world, on("db", "a", instances=None))
+    assert systemctl(world, "b", "start", "web").status == 0
+    assert (where(world, "db"), runs(world, "db"), where(world, "web")) == ("a", 1, "b")
+
+
+@pytest.mark.parametrize("gap", range(0, 1000, 200))
+def test_an_annotation_that_was_taken_back_makes_no_rogue(gap: int) -> None:
+    """The log hears of it late, when a copy runs under the next one."""
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    home = world.leader()
+    assert home is not None
+    for node in world.machines:
+        world.network.isolate(node.__eq__, tuple(world.machines))
+    world.run(gap * MSEC)
+    home.reload({u("db"): spec("db")})
+    world.run(2 * SEC)
+    home.reload({u("db"): spec("db", instances=None)})
+    systemctl(world, home.name, "start", "db")
+    world.network.heal_all()
+    world.run(10 * SEC)
+    assert (where(world, "db"), runs(world, "db")) == (home.name, 1)
+    assert not said(home, MessageId.ROGUE_COPY)
+
+
+def test_a_copy_is_not_forgotten_whose_grant_goes_while_its_annotation_is_on_the_way() -> None:
+    """Seed 63541: for a moment it might run everywhere, and nobody had a grant afterwards."""
+    world = cluster(spec("db"))
+    leader = world.leader()
+    assert leader is not None
+    home, other = (machine for machine in world.machines.values() if machine is not leader)
+    limited, free = (on("db", home.name, instances=number) for number in (1, None))
+    annotate(world, limited)
+    systemctl(world, home.name, "start", "db")
+    annotate(world, free, home.name)
+    assert home.agent is not None
+    home.agent.step(SpecsLoaded(specs=(limited,), units=()))
+    for node in (home, other):
+        world.synodctl(leader.name, Adopt(unit=u("db"), node=node.name))
+    world.run_until(lambda: home.name in row(world, "db").found, "its copy is found", SEC)
+    home.reload({u("db"): limited})
+    becomes(world, lambda: row(world, "db").grant_on(home.name) is not None, "it is granted in place")
+    assert (where(world, "db"), runs(world, "db")) == (home.name, 1)
+    assert not said(home, MessageId.ROGUE_COPY)
+
+
+# Copies that nobody can hear of
+
+
+def limit_while_away(world: World, node: str) -> None:
+    """Let the number of db be limited by all nodes but one, which cannot be heard."""
+    for name in world.machines:
+        if name != node:
+            world[name].reload({u("db"): spec("db")})
+    world.run(2 * SEC)
+    assert row(world, "db").spec == spec("db")
+
+
+def test_a_start_that_nobody_has_heard_of_is_not_made_for_the_sake_of_a_limit() -> None:
+    """Seed 21616: its grant was lost with the limit, and made again when that came back."""
+    world = cluster(spec("db", prefer="c:10"))
+    world.run(3 * SEC)
+    limited, free = (replace(world["c"].specs[u("db")], instances=number) for number in (1, None))
+    world.systemctl("a", "start", u("db"))
+    world.run_until(lambda: row(world, "db").grant_on(C) is not None, "c has the grant")
+    world["c"].stop_agent()
+    world.run(SEC)
+    order = Order(world)
+    annotate(world, free, "ab")
+    assert synodctl(world, "a", Adopt(unit=u("db"), node=A)).status == 0
+    assert synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False)).status == 0
+    annotate(world, limited, "ab")
+    assert list(row(world, "db").found) == [C]
+    world["c"].is_agent_wanted = True
+    world["c"].start_agent_later(0)
+    world.run(3 * SEC)
+    assert not [line for line in order.lines if line.startswith("db activating c")]
+
+
+def test_a_copy_counts_that_was_started_where_nobody_hears_of_it() -> None:
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    systemctl(world, "c", "start", "db")
+    world.run(2 * SEC)
+    limit_while_away(world, "c")
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status != 0
+    assert "db.service runs on c and cannot be granted there: the node is lost" in alarms(world, "db")[0]
+    assert (where(world, "db"), list(row(world, "db").found)) == ("c", [C])
+    world.network.heal_all()
+    # Its lease is over when c hears of the number: it stops like any other.
+    becomes(world, lambda: where(world, "db") in ("a", "b"), "it is started under a grant")
+
+
+def test_a_copy_is_not_forgotten_for_a_report_that_is_older_than_the_limit() -> None:
+    """Seed 34888: that it was down in the middle of a restart got into the log long afterwards."""
+    world = cluster(spec("db", instances=None))
+    systemctl(world, "c", "start", "db")
+    world.run(3 * SEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(2 * SEC)
+    systemctl(world, "c", "stop", "db")
+    world.run(SEC)
+    systemctl(world, "c", "start", "db")
+    limit_while_away(world, "c")
+    assert (where(world, "db"), list(row(world, "db").found)) == ("c", [C])
+    behave(world, "db", stop_usec=2 * SEC)
+    world.network.heal_all()
+    world.run(10 * SEC)  # the checkers see to it that it counts as long as it runs
+    assert C not in row(world, "db").found
+
+
+def test_a_node_that_is_heard_again_says_that_no_copy_runs() -> None:
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(3 * SEC)
+    limit_while_away(world, "c")
+    assert list(row(world, "db").found) == [C]
+    world.network.heal_all()
+    becomes(world, lambda: not row(world, "db").found, "none is found")
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+
+
+def test_a_start_of_which_nothing_is_known_yet_is_no_copy_that_is_down() -> None:
+    """It has passed the gate just before c hears of the number."""
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    world["c"].news_usec = SEC
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(3 * SEC)
+    limit_while_away(world, "c")
+    systemctl(world, "c", "start", "db")
+    world.network.heal_all()
+    world.run(5 * SEC)  # the checkers count
+    assert (where(world, "db"), list(row(world, "db").found)) in [("c", [C]), ("", [])]
+
+
+@pytest.mark.parametrize("gap", range(4))
+def test_a_node_that_limits_the_number_says_what_runs_once_it_has_looked(gap: int) -> None:
+    """A start has passed the gate just before it was closed by the word of the others."""
+    world = cluster(spec("db", instances=None))
+    world.run(3 * SEC)
+    machine = world["c"]
+    machine.news_usec = 100 * MSEC
+    for name in "ab":
+        world[name].reload({u("db"): spec("db")})
+    world.run(gap * MSEC)
+    world.systemctl("c", "start", u("db"))
+    world.run_until(lambda: not machine.exists(GRANT + u("db")), "the gate is closed", SEC)
+    machine.reload({u("db"): spec("db")})
+    assert machine.agent is not None
+    machine.agent.step(SpecsLoaded(specs=(spec("db"),), units=()))
+    world.run(3 * SEC)
+    assert not said(machine, MessageId.ROGUE_COPY)
+
+
+@pytest.mark.parametrize("what_is_new", ["nothing", "PID 1", "the agent"])
+def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(what_is_new: str) -> None:
+    """It is limited after its node was fenced; the node stops it before it comes back."""
+    world = cluster(spec("db", instances=None), on("web", "c"))
+    world.run(3 * SEC)
+    for node, name in (("a", "web"), ("c", "db")):
+        assert systemctl(world, node, "start", name).status == 0
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    assert world["a"].agent is not None
+    nodes = world["a"].agent.node.state.nodes
+    becomes(world, lambda: nodes[C].state is NodeState.FENCED, "c is fenced")
+    limit_while_away(world, "c")
+    assert (where(world, "db"), list(row(world, "db").found)) == ("c", [C])
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    world.run(3 * SEC)
+    assert where(world, "db") == "c"
+    asked: list[str] = []
+    world.say = lambda line: asked.append(line) if "c -> RunJob" in line else None
+    behave(world, "db", "c", stop_usec=2 * SEC)
+    before = len(world.log.committed)
+    world.network.heal_all()
+    if what_is_new == "the agent":
+        world["c"].kill_agent()
+    if what_is_new == "PID 1":
+        world.run_until(lambda: bool(asked), "db is to stop")
+        world["c"].reexecute(400 * MSEC)
+        world.run(350 * MSEC)
+        assert len(asked) <= 3
+    becomes(world, lambda: nodes[C].state is NodeState.ONLINE, "c is back")
+    becomes(world, lambda: where(world, "db") in ("a", "b"), "db is started under a grant")
+    assert len(world.log.committed) - before < 20, "the log is not filled with requests to be let in"
+
+
+@pytest.mark.parametrize("gap", [1, 2, 3])
+def test_a_node_starts_nothing_before_the_others_know_its_limit(gap: int) -> None:
+    """Seed 52838: it was lowered between the grant and the start."""
+    world = cluster(spec("db", instances=2))
+    world.run(3 * SEC)
+    world.synodctl("a", StartUnits(unit=u("db"), is_waiting=False))
+    world.run_until(lambda: len(row(world, "db").grants) == 2, "both are granted")
+    world.run(gap * MSEC)
+    machine = world[row(world, "db").grants[1].node]
+    machine.reload({u("db"): spec("db")})
+    assert machine.agent is not None
+    machine.agent.step(SpecsLoaded(specs=(spec("db"),), units=()))
+    world.run(5 * SEC)
+    assert runs(world, "db") == 1
+
+
+# Annotations that are taken away
+
+
+def test_a_copy_that_is_not_annotated_any_more_counts_where_the_number_is_limited_now() -> None:
+    world = cluster(spec("db", instances=None))
+    assert systemctl(world, "c", "start", "db").status == 0
+    world["c"].reload({})
+    world.run(SEC)
+    annotate(world, spec("db", instances=1), "ab")
+    world.systemctl("b", "start", u("db"))
+    world.run(3 * SEC)
+    assert where(world, "db") == "c"
+    assert "it is not annotated there" in alarms(world, "db")[-1]
+    assert systemctl(world, "c", "stop", "db").status == 0
+    becomes(world, lambda: where(world, "db") in ("a", "b"), "it runs where it is annotated")
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_copy_that_is_not_annotated_any_more_outlasts_a_time_without_a_limit(is_new: bool) -> None:
+    """A new agent on its node has no reason to look at it before the number is limited again."""
+    world = cluster(spec("db", prefer="c:100"))
+    world.run(3 * SEC)
+    assert systemctl(world, "a", "start", "db").status == 0
+    world["c"].reload({})
+    for one in on("db", "c", instances=None), spec("db"):
+        world.run(3 * SEC)
+        annotate(world, one, "ab")
+        if is_new:
+            world["c"].kill_agent()
+    world.run(10 * SEC)
+    assert where(world, "db") == "c"
+    assert "it is not annotated there" in alarms(world, "db")[-1]
+
+
+def test_an_end_is_told_also_when_the_annotation_is_gone() -> None:
+    world = cluster(on("db", "c", instances=None), on("web", "b", binds_to="db", after="db"))
+    assert systemctl(world, "c", "start", "db").status == 0
+    assert systemctl(world, "b", "start", "web").status == 0
+    specs = world["c"].specs
+    world["c"].reload({name: one for name, one in specs.items() if name != u("db")})
+    world.run(3 * SEC)
+    assert (where(world, "db"), where(world, "web")) == ("c", "b"), "an annotation stops nothing"
+    world["c"].services.crash(u("db"))
+    becomes(world, lambda: where(world, "web") == "", "what is bound to it is down")
+
+
+def test_of_more_copies_than_may_run_one_that_fails_does_not_come_back() -> None:
+    world = cluster(on("db", instances=2))
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    becomes(world, lambda: len(where(world, "db")) == 2, "both run")
+    first, second = where(world, "db")
+    annotate(world, spec("db", instances=1))
+    assert where(world, "db") == first + second, "an annotation stops nothing"
+    behave(world, "db", restart_usec=SEC)
+    world[first].services.crash(u("db"))
+    world.run_until(lambda: where(world, "db") == second, "one is left", 5 * SEC)
+    world.run(5 * SEC)
+    assert where(world, "db") == second
+
+
+def test_a_copy_that_ran_on_without_a_fuse_is_granted_when_it_is_heard_of() -> None:
+    """It was granted, and the limit taken away and brought back, while its node was cut off for long."""
+    world = cluster(on("db", "c"))
+    world.run(3 * SEC)
+    for name in "ab":
+        world[name].devices[C] = "fails"
+        agent = world[name].agent
+        assert agent is not None
+        agent.step(DevicesLoaded(targets=(C,)))
+    world.run(2 * SEC)
+    limited, free = (replace(world["c"].specs[u("db")], instances=number) for number in (1, None))
+    world.systemctl("a", "start", u("db"))
+    world.run_until(lambda: row(world, "db").grant_on(C) is not None, "c has the grant")
+    world.run(5 * MSEC)
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    world.run(40 * SEC)
+    annotate(world, free, "ab")
+    annotate(world, limited, "ab")
+    world.network.heal_all()
+    becomes(world, lambda: row(world, "db").grant_on(C) is not None, "it is granted in place")
+    assert where(world, "db") == "c"
+
+
+@pytest.mark.parametrize("instances", [2, None])
+def test_a_lost_holder_keeps_its_limit_until_it_is_proved_to_be_off(instances: int | None) -> None:
+    """Seed 15247: with its voice went the limit, and copies were started beside the one that it had."""
+    one = spec("db", prefer="c:10")
+    world = cluster(one)
+    world.run(3 * SEC)
+    behave(world, "db", stop_usec=8 * SEC)
+    assert systemctl(world, "a", "start", "db").status == 0
+    annotate(world, replace(one, instances=instances), "ab")
+    world.network.isolate(lambda name: name == "c", tuple(world.machines))
+    becomes(world, lambda: row(world, "db").spec != one, "the new annotation counts")
+    assert not world["c"].services.show(u("db")).is_populated or not world["c"].is_on
+
+
+def half_rolled_out() -> World:
+    """Return a cluster in which c runs the one db, of which a and b allow any number by now."""
+    one = spec("db", prefer="c:10")
+    world = cluster(one)
+    behave(world, "db", stop_usec=8 * SEC)
+    systemctl(world, "c", "start", "db")
+    annotate(world, replace(one, instances=None), "ab")
+    return world
+
+
+def test_a_holder_whose_agent_is_stopped_keeps_its_limit() -> None:
+    """Seed 53561: with its voice went the limit, and a second copy was started."""
+    world = half_rolled_out()
+    world["c"].stop_agent()
+    world.run(10 * SEC)
+    assert where(world, "db") == "c"
+
+
+def test_a_holder_that_goes_down_keeps_its_limit_until_its_copy_is_gone() -> None:
+    world = half_rolled_out()
+    world["c"].shut_down(is_reboot=False)
+    world.run_until(lambda: where(world, "db") not in ("", "c"), "db runs elsewhere")
+    assert not world["c"].is_on or not world["c"].services.show(u("db")).is_populated
+    becomes(world, lambda: where(world, "db") == "ab", "the new annotation counts")

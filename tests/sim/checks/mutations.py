@@ -1,0 +1,272 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Mutations of the engine: each patches in one deliberate fault."""
+
+from dataclasses import replace
+
+from synod.base.ids import Index, NodeName, UnitName
+from synod.base.usec import Usec
+from synod.engine.context.view import Desk
+from synod.engine.dependencies.mirrors import Mirrors
+from synod.engine.dependencies.publisher import Exports
+from synod.engine.dependencies.readiness import Readiness
+from synod.engine.dependencies.start_check import Judge
+from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.fencing.fence import Fencing
+from synod.engine.fencing.lease import Lease, LeaseTiming
+from synod.engine.fencing.watchdog import Guard
+from synod.engine.jobs.desired_state import BootWishes
+from synod.engine.jobs.stop import Holds
+from synod.engine.protocol.messages import LeaseReply
+from synod.engine.units.exclusive import Keeper
+from synod.engine.units.gates import Turns
+from synod.log.protocol.effects import Persist
+from synod.log.raft.replication import Replication
+from synod.model.commands import NodeState, Plan, Proof, Wish
+from synod.model.rows import Grant, NodeRow
+from synod.model.state import Change, ClusterState
+from synod.model.unit_state import LocalUnit, hold_of
+from synod.sim.machine.disk import Answer, Disk, Saved
+from synod.sim.machine.machine import Machine
+from tests.scenarios.helpers import MSEC, SEC
+from tests.sim.checks.scenarios import Patch
+
+
+def answers_barriers_at_once(patch: Patch) -> None:
+    patch.setattr(Barriers, "_missing", lambda self, own: [])
+
+
+def serves_barriers_without_waiting(patch: Patch) -> None:
+    patch.setattr(Barriers, "_is_in_the_way", lambda self, provider, unit: False)
+    patch.setattr(Barriers, "job_done", lambda self, job: None)
+    serve = Barriers._serve_further
+
+    def serve_further(self: Barriers, served: object) -> None:
+        served.jobs.clear()  # type: ignore[attr-defined]
+        serve(self, served)  # type: ignore[arg-type]
+
+    patch.setattr(Barriers, "_serve_further", serve_further)
+
+
+def opens_gates_before_providers_are_up(patch: Patch) -> None:
+    patch.setattr(Judge, "may_start", lambda self, unit, is_running=False: True)
+
+
+def waits_for_no_earlier_start(patch: Patch) -> None:
+    patch.setattr(Judge, "_has_job", lambda self, unit: False)
+
+
+def waits_for_no_turn(patch: Patch) -> None:
+    patch.setattr(Turns, "is_free", lambda self, unit, grant: True)
+
+
+def gives_turns_back_unused(patch: Patch) -> None:
+    patch.setattr(Judge, "is_kept_down", lambda self, unit: True)
+
+
+def takes_any_instance_for_enough(patch: Patch) -> None:
+    patch.setattr(Readiness, "suffice", lambda self, holders, provider, spec: bool(holders))
+
+
+def waits_for_no_later_stop(patch: Patch) -> None:
+    patch.setattr(Barriers, "_awaits_followers", lambda self, served: False)
+
+
+def takes_providers_for_up(patch: Patch) -> None:
+    patch.setattr(Readiness, "is_up", lambda self, unit: True)
+    patch.setattr(Readiness, "is_confirmed", lambda self, unit: True)
+    patch.setattr(Readiness, "serves", lambda self, provider, spec, *, is_sure=False: True)
+
+
+def starts_beside_what_conflicts(patch: Patch) -> None:
+    patch.setattr(Judge, "has_rival", lambda self, unit: False)
+
+
+def exports_before_the_unit_is_up(patch: Patch) -> None:
+    look = Exports.look
+
+    def too_early(self: Exports, unit: UnitName) -> None:
+        seen, hold = self._desk.seen(unit), self._desk.seen(hold_of(unit))
+        if seen.active == "activating":
+            self._desk.local[unit] = LocalUnit(unit=unit, active="active", is_populated=True)
+            self._desk.local[hold.unit] = LocalUnit(unit=hold.unit, active="active")
+        look(self, unit)
+        self._desk.local[unit], self._desk.local[hold.unit] = seen, hold
+
+    patch.setattr(Exports, "look", too_early)
+
+
+def judges_before_it_knows(patch: Patch) -> None:
+    patch.setattr(Desk, "may_judge", True)
+
+
+def releases_before_the_cgroup_is_empty(patch: Patch) -> None:
+    patch.setattr(LocalUnit, "is_gone", property(lambda self: self.is_down and not self.job))
+
+
+def keeps_grants_over_a_reboot(patch: Patch) -> None:
+    class Sticky(dict[str, int]):
+        def clear(self) -> None:
+            del self["booted"]
+
+    make = Machine.__init__
+
+    def init(self: Machine, *arguments: object) -> None:
+        make(self, *arguments)  # type: ignore[arg-type]
+        self.run = Sticky()
+        self.run["booted"] = 0
+
+    patch.setattr(Machine, "__init__", init)
+
+
+def forgets_that_a_grant_exists(patch: Patch) -> None:
+    apply = ClusterState._plan
+
+    def plan(self: ClusterState, command: Plan, index: int) -> Change:
+        for revoke in command.revokes:
+            self.rows[revoke.unit].grants.pop(revoke.instance, None)
+        return apply(self, command, index)
+
+    patch.setattr(ClusterState, "_plan", plan)
+
+
+def acts_on_the_replay(patch: Patch) -> None:
+    def is_settled(self: Desk) -> bool:
+        row = self.state.nodes.get(self.me)
+        return row is not None and row.state in (NodeState.ONLINE, NodeState.LEAVING)
+
+    def grant(self: Desk, unit: UnitName) -> Grant | None:
+        return self.row(unit).grant_on(self.me)
+
+    patch.setattr(Desk, "is_settled", property(is_settled))
+    patch.setattr(Desk, "grant", grant)
+
+
+def never_stops_bound_units(patch: Patch) -> None:
+    patch.setattr(Mirrors, "_unbind", lambda self, provider, users, is_behind: None)
+    run = Mirrors._run
+
+    def starts_only(self: Mirrors, verb: str, provider: UnitName, unit: UnitName) -> None:
+        if verb == "start":
+            run(self, verb, provider, unit)
+
+    patch.setattr(Mirrors, "_run", starts_only)
+
+
+def syncs_nothing(patch: Patch) -> None:
+    def write(self: Disk, persist: Persist, answer: Answer, saved: Saved) -> None:
+        self._clock.after(MSEC, lambda: answer(persist.seq, ""))
+
+    patch.setattr(Disk, "write", write)
+
+
+def takes_suspicion_for_a_proof(patch: Patch) -> None:
+    prove = Vigil._prove
+
+    def too_early(self: Vigil, name: NodeName, row: NodeRow) -> None:
+        if self._hearsay.accusers(name):
+            self._fencing.proved(name, row, Proof.LEASE, "gossip says so")
+        prove(self, name, row)
+
+    patch.setattr(Vigil, "_prove", too_early)
+
+
+def starts_nothing(patch: Patch) -> None:
+    patch.setattr(Keeper, "_start", lambda self, unit, grant, course: None)
+
+
+def ends_leases_early(patch: Patch) -> None:
+    patch.setattr(LeaseTiming, "takeover", property(lambda self: Usec(1 * SEC)))
+
+
+def counts_a_silent_node_as_stopped(patch: Patch) -> None:
+    def prove(self: Vigil, name: NodeName, row: NodeRow) -> None:
+        self._fencing.proved(name, row, Proof.DEVICE, "it is silent")
+
+    patch.setattr(Vigil, "_prove", prove)
+
+
+def answers_leases_unconfirmed(patch: Patch) -> None:
+    def confirm(self: Lease) -> None:
+        asking, self._asking = self._asking, []
+        for peer, nonce in asking:
+            self._answered[peer] = self._desk.now
+            if peer == self._desk.me:
+                self.hear_reply(LeaseReply(nonce=nonce))
+            else:
+                self._desk.send(peer, LeaseReply(nonce=nonce))
+
+    patch.setattr(Lease, "_ask_for_confirmation", confirm)
+
+
+def counts_leases_from_the_answer(patch: Patch) -> None:
+    def hear(self: Lease, message: LeaseReply) -> bool:
+        self._base = self._desk.now
+        return True
+
+    patch.setattr(Lease, "hear_reply", hear)
+
+
+def lights_no_fuse(patch: Patch) -> None:
+    patch.setattr(Guard, "_mind_the_fuse", lambda self, is_holding: None)
+    patch.setattr(Guard, "_is_covered", True)
+
+
+def feeds_a_fuse_that_is_not_lit_for_the_lease(patch: Patch) -> None:
+    """A fuse that was lit just now burns longer than a lease that is older."""
+    patch.setattr(Guard, "_is_covered", True)
+
+
+def believes_devices_that_fail(patch: Patch) -> None:
+    report = Fencing.reported
+
+    def reported(self: Fencing, number: int, *, is_confirmed: bool, text: str) -> None:
+        report(self, number, is_confirmed=True, text=text)
+
+    patch.setattr(Fencing, "reported", reported)
+
+
+def forgets_the_revision_of_a_wish(patch: Patch) -> None:
+    apply = ClusterState._wish
+
+    def wish(self: ClusterState, command: Wish, index: int) -> Change:
+        revision = self.rows[command.unit].revision if command.revision is not None else None
+        return apply(self, replace(command, revision=revision), index)
+
+    patch.setattr(ClusterState, "_wish", wish)
+
+
+def boots_over_what_was_said(patch: Patch) -> None:
+    apply = ClusterState._wish
+
+    def wish(self: ClusterState, command: Wish, index: int) -> Change:
+        return apply(self, replace(command, only_if_absent=False), index)
+
+    say = BootWishes.look
+
+    def wish_as_booted(self: BootWishes) -> None:
+        rows = self._desk.state.rows
+        kept = {unit: rows[unit].desired for unit in self._units if unit in rows}
+        for unit in kept:
+            rows[unit].desired = None
+        say(self)
+        for unit, desired in kept.items():
+            rows[unit].desired = desired
+
+    patch.setattr(ClusterState, "_wish", wish)
+    patch.setattr(BootWishes, "look", wish_as_booted)
+
+
+def takes_every_stop_for_a_wish(patch: Patch) -> None:
+    patch.setattr(Holds, "_is_said_here", lambda self, unit, **_: True)
+    patch.setattr(Holds, "_is_ours", lambda self, unit: False)
+
+
+def wish_for_one_alone(self: ClusterState, command: Wish, index: Index) -> Change:
+    row = self.rows[command.unit]
+    row.desired, row.revision = command.desired, index
+    return Change(units=(command.unit,))
+
+
+def commits_alone(patch: Patch) -> None:
+    patch.setattr(Replication, "committable", lambda self: self._state.log.stable)
