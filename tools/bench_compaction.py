@@ -96,7 +96,7 @@ class Member:
                     self._perform(effect, writes)
             if writes:
                 self._write(writes)
-            self.compaction.look(self.raft.commit_index)
+            self.compaction.reconcile(self.raft.commit_index)
 
     def _perform(self, effect: Effect, writes: list[Persist]) -> None:
         match effect:
@@ -122,12 +122,18 @@ class Member:
 
 def founding() -> Iterator[commands.Command]:
     """Yield what makes a cluster with its units."""
-    yield commands.Found(cluster="bench", cluster_id="bench", node=NODES[0], address="192.0.2.1", port=8470,
-                        fingerprint="f" * 64)
+    yield commands.InitCluster(
+        cluster="bench",
+        cluster_id="bench",
+        node=NODES[0],
+        address="192.0.2.1",
+        port=8470,
+        fingerprint="f" * 64,
+    )
     for node in NODES[1:]:
         yield commands.AddToken(token=node, secret_hash=bytes(32))
         yield commands.Join(token=node, secret_hash=bytes(32), node=node, address="192.0.2.1", port=8470,
-                           fingerprint="f" * 64, role=commands.RoleWish.AUTOMATIC)
+                           fingerprint="f" * 64, role=commands.RequestedRole.AUTOMATIC)
     for place, node in enumerate(NODES):
         specs = [UnitSpec(unit=unit, requires=(UNITS[number - 1],), after=(UNITS[number - 1],))
                  for number, unit in enumerate(UNITS) if (place - number) % len(NODES) < COPIES]

@@ -30,7 +30,7 @@ from synod.sim.core.cli import describe
 from synod.sim.core.linearizability import UndecidedError
 from synod.sim.core.schedules import endure
 from synod.sim.core.shrinking import TRIES_MAX
-from synod.sim.fuzz import make_storm, play
+from synod.sim.fuzz import make_fuzz_run, play
 from synod.sim.log import fuzz as log
 
 CHUNK: Final = 20
@@ -63,8 +63,8 @@ def play_chunk(seeds: range, tries: int = TRIES_MAX) -> Played:
     steps, undecided, trace = 0, list[str](), hashlib.sha256()
     for place, seed in enumerate(seeds):
         try:
-            machines = endure(make_storm, play, seed, tries)
-            for world in machines, endure(log.make_storm, log.play, seed, tries):
+            machines = endure(make_fuzz_run, play, seed, tries)
+            for world in machines, endure(log.make_fuzz_run, log.play, seed, tries):
                 steps += world.steps
                 trace.update(world.trace.encode())
         except AssertionError as error:

@@ -20,7 +20,7 @@ DIFFERENCES_MAX = 5
 
 def trace_line(seed: int) -> str:
     """Run the cluster's and the log's fuzz run of a seed; return the seed, and steps and digest of each."""
-    worlds = cluster.play(cluster.make_storm(seed)), log.play(log.make_storm(seed))
+    worlds = cluster.play(cluster.make_fuzz_run(seed)), log.play(log.make_fuzz_run(seed))
     return " ".join([str(seed), *(f"{world.steps} {world.trace[:16]}" for world in worlds)])
 
 

@@ -22,7 +22,7 @@ def test_the_facts_are_those_of_the_file(state: str) -> None:
 
 
 def test_a_steady_cluster_stands_still_and_a_cold_one_starts_everything() -> None:
-    assert not plan(facts(*SIZE, "steady")).deeds
+    assert not plan(facts(*SIZE, "steady")).actions
     assert len(starts(plan(facts(*SIZE, "cold")))) == SIZE[1] + 1
 
 
@@ -39,4 +39,4 @@ def test_only_what_ran_on_a_lost_node_is_looked_at_again(chains: int) -> None:
         one.active = [node for node, _ in place.nodes]
     for node in cluster.nodes:
         node.is_unclean = False
-    assert not plan(cluster).deeds
+    assert not plan(cluster).actions

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-PATIENCE_SEC = 10
+TIMEOUT_SEC = 10
 
 
 def final(status: int = 0, text: str = "", data: object = None) -> bytes:
@@ -45,7 +45,7 @@ class ScriptedAgent:
                 connection, _ = self.listener.accept()
             except OSError:
                 return
-            connection.settimeout(PATIENCE_SEC)
+            connection.settimeout(TIMEOUT_SEC)
             with connection, contextlib.suppress(OSError):
                 self._converse(connection)
 
@@ -64,7 +64,7 @@ class ScriptedAgent:
     def close(self) -> None:
         self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
-        self.thread.join(PATIENCE_SEC)
+        self.thread.join(TIMEOUT_SEC)
         assert not self.thread.is_alive()
 
 

@@ -12,7 +12,7 @@ from synod.config.keys import KEYS, LIST_KEYS
 from synod.config.specifiers import Host
 from synod.config.terms import parse_condition
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.placement import Company, Spread, Use
+from synod.model.placement import Affinity, Spread, Use
 from synod.model.spec import Reaction, UnitSpec
 
 HOST = Host(host_name="alpha", machine_id="0" * 32)
@@ -128,8 +128,8 @@ def test_all_keys():
         ),
         uses=(Use(attribute="memory", amount=16), Use(attribute="cpu", amount=2)),
         spread=(Spread(attribute="zone"), Spread(attribute="rack", most=1)),
-        prefer_with=(Company(unit="t.service", score=100), Company(unit="u.service", score=5)),
-        prefer_apart=(Company(unit="v@1:2.service", score=7),),
+        prefer_with=(Affinity(unit="t.service", score=100), Affinity(unit="u.service", score=5)),
+        prefer_apart=(Affinity(unit="v@1:2.service", score=7),),
         stickiness=INFINITY,
         priority=-7,
         failure_limit=0,
@@ -161,7 +161,7 @@ def test_of_two_amounts_or_spreads_the_later_one_counts():
     assert [str(spread) for spread in found.spread] == ["zone"]
 
 
-def test_of_two_wishes_about_the_same_unit_the_later_one_counts():
+def test_of_two_requests_about_the_same_unit_the_later_one_counts():
     found = spec("PreferWith=a.service:1 b.service:2", "PreferWith=a.service:3", "PreferApart=a.service:4")
     assert [str(one) for one in found.prefer_with] == ["a.service:3", "b.service:2"]
     assert [str(one) for one in found.prefer_apart] == ["a.service:4"]

@@ -14,7 +14,7 @@ from faults_phases.cells import (
     ALL,
     BOUND,
     DB,
-    DEPENDANT,
+    DEPENDENT,
     FAULTS,
     OTHER,
     PHASES,
@@ -36,7 +36,7 @@ LIMIT = START_SEC + TURN_SEC
 KILL, POWER, CUT = (BY_NAME[name] for name in ("kill-provider", "power-provider", "cut-both"))
 GOOD = Outcome(
     answers=(
-        Answer(node=DEPENDANT, status=0, took_sec=4.0),
+        Answer(node=DEPENDENT, status=0, took_sec=4.0),
         Answer(node=OTHER, status=0, took_sec=4.5),
     ),
     meanwhile=ALL, after=ALL, restarted=(), stopped=(), revived=ALL, left=(), struck=0.0, steps=(),
@@ -54,7 +54,7 @@ def test_who_is_lost() -> None:
     assert {name for name, node in lost.items() if node == PROVIDER} == {
         "power-provider", "alone-provider", "power-provider-leads",
     }  # fmt: skip
-    assert lost["alone-dependant"] == lost["power-dependant"] == DEPENDANT
+    assert lost["alone-dependant"] == lost["power-dependant"] == DEPENDENT
     assert lost["cut-both"] == lost["cut-there"] == lost["kill-all"] == ""
 
 
@@ -161,5 +161,5 @@ def test_the_table_and_the_last_line() -> None:
     assert json.loads(record.result(cells)) == {
         "bench": "faults-phases", "figures": {"cells": 3, "wrong": 1, "slowest_answer_s": 4.5},
     }  # fmt: skip
-    assert json.loads(cells[0].line())["answers"] == [[DEPENDANT, 0, 4.0], [OTHER, 0, 4.5]]
+    assert json.loads(cells[0].line())["answers"] == [[DEPENDENT, 0, 4.0], [OTHER, 0, 4.5]]
     assert record.head().split()[-len(PHASES) :] == [phase.name for phase in PHASES]

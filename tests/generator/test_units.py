@@ -131,7 +131,7 @@ def test_grants_survive_a_stop_of_the_agent():
     assert unit.is_true("Service", "RuntimeDirectoryPreserve")
 
 
-def test_the_fuse_needs_nobody():
+def test_the_watchdog_needs_nobody():
     unit = load("synod-fuse.service")
     assert unit.value("Unit", "FailureAction") == "reboot-immediate"
     assert unit.value("Unit", "DefaultDependencies") == "no"
@@ -140,7 +140,7 @@ def test_the_fuse_needs_nobody():
         assert unit.last("Unit", key) is None
 
 
-def test_the_fuse_ends_before_the_lease():
+def test_the_watchdog_ends_before_the_lease():
     """Also one that is never fed: it was lit before the lease was asked for."""
     timing = LeaseTiming()
     watchdog = parse_span(load("synod-fuse.service").value("Service", "WatchdogSec"))

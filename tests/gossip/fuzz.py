@@ -8,17 +8,17 @@ from tests.gossip.world import MSEC, SEC, Host, ViolationError, World
 LARGE = 50
 
 
-class Storm(World):
+class FuzzRun(World):
     """A few nodes in trouble; size and kind of it are drawn from the seed."""
 
     def __init__(self, seed: int, names: list[str] | None = None, **options: bool) -> None:
         super().__init__(names or [], seed, **options)
         if names is None:
-            count = self.dice.choice([1, 2, 3, 3, 4, 5, 8])
+            count = self.rng.choice([1, 2, 3, 3, 4, 5, 8])
             self.hosts.update(World([f"n{number + 1}" for number in range(count)]).hosts)
-            self.has_streams = self.dice.random() < 0.5
-            self.loss = self.dice.choice([0.0, 0.05, 0.3])
-            self.delay = self.dice.choice([2, 20, 120]) * MSEC
+            self.has_streams = self.rng.random() < 0.5
+            self.loss = self.rng.choice([0.0, 0.05, 0.3])
+            self.delay = self.rng.choice([2, 20, 120]) * MSEC
         self._added = 0
 
     def rage(self, troubles: int) -> None:
@@ -26,36 +26,36 @@ class Storm(World):
             host.trouble = 1 << 62  # in a storm everyone may seem dead
         self.boot_all()
         for _ in range(troubles):
-            self.run(self.dice.choice([10, 300, 1000, 3000, 9000]) * MSEC)
+            self.run(self.rng.choice([10, 300, 1000, 3000, 9000]) * MSEC)
             self.trouble()
 
     def trouble(self) -> None:
-        host = self.dice.choice(list(self.hosts.values()))
+        host = self.rng.choice(list(self.hosts.values()))
         if not host.is_up:
             # Now and then with less than before: the clock that makes incarnations was set back.
-            incarnation = self.dice.choice([None, None, 1])
+            incarnation = self.rng.choice([None, None, 1])
             if incarnation is not None:
                 self.judge.set_back[host.name] = None
             self.boot(host, incarnation=incarnation)
             host.trouble = 1 << 62
         elif host.is_stopped:
-            self.resume(host, is_timer_first=self.dice.random() < 0.5)
+            self.resume(host, is_timer_first=self.rng.random() < 0.5)
             host.trouble = 1 << 62
         else:
             kinds = [self.kill, self.stop, self.cut_some, self.heal, self.set]
-            self.dice.choice([*kinds, *kinds, self.leave, self.join, self.part])(host)
+            self.rng.choice([*kinds, *kinds, self.leave, self.join, self.part])(host)
 
     def cut_some(self, host: Host) -> None:
-        other = self.dice.choice(list(self.hosts))
+        other = self.rng.choice(list(self.hosts))
         if other != host.name:
-            self.sever([host.name], [other], both_ways=self.dice.random() < 0.5)
+            self.sever([host.name], [other], both_ways=self.rng.random() < 0.5)
 
     def heal(self, _: Host) -> None:
         self.cut.clear()
 
     def set(self, host: Host) -> None:
-        value = self.dice.choice([None, "1", "2", "x" * 300])
-        self.step(host, SetAttribute(name=self.dice.choice("abc"), value=value))
+        value = self.rng.choice([None, "1", "2", "x" * 300])
+        self.step(host, SetAttribute(name=self.rng.choice("abc"), value=value))
 
     def leave(self, host: Host) -> None:
         self.step(host, Leave())
@@ -96,9 +96,9 @@ class Storm(World):
 # Scenarios; each raises ViolationError
 
 
-def cluster(nodes: int, seed: int, *, loss: float = 0.0, has_streams: bool = False) -> Storm:
+def cluster(nodes: int, seed: int, *, loss: float = 0.0, has_streams: bool = False) -> FuzzRun:
     """Return a world whose nodes have met."""
-    world = Storm(seed, [f"n{number + 1}" for number in range(nodes)], has_streams=has_streams,
+    world = FuzzRun(seed, [f"n{number + 1}" for number in range(nodes)], has_streams=has_streams,
                   has_codec=nodes <= LARGE)
     world.loss = loss
     world.boot_all()
@@ -106,17 +106,17 @@ def cluster(nodes: int, seed: int, *, loss: float = 0.0, has_streams: bool = Fal
     return world
 
 
-def weather(seed: int, troubles: int = 30) -> None:
-    storm = Storm(seed)
+def fault_rates(seed: int, troubles: int = 30) -> None:
+    fuzz_run = FuzzRun(seed)
     try:
-        storm.rage(troubles)
-        storm.calm()
+        fuzz_run.rage(troubles)
+        fuzz_run.calm()
     except ViolationError as error:
-        error.add_note(f"seed={seed} time={storm.now}")
+        error.add_note(f"seed={seed} time={fuzz_run.now}")
         raise
 
 
-def news(world: Storm) -> None:
+def news(world: FuzzRun) -> None:
     """A fact reaches everyone for as long as one who knows it tells it."""
     source = next(iter(world.hosts.values()))
     world.step(source, SetAttribute(name="zone", value="east"))
@@ -128,7 +128,7 @@ def news(world: Storm) -> None:
     world.run_until(is_known, world.timing.retransmits(nodes) * world.timing.gossip_interval)
 
 
-def death(world: Storm, victim: Host) -> None:
+def death(world: FuzzRun, victim: Host) -> None:
     """All know within: the wait for a question, the question, the shortest suspicion, the telling.
 
     The suspicion is the shortest once three have asked; so a few periods more are allowed for the question.
@@ -154,12 +154,12 @@ def stalls(seed: int, *, has_streams: bool, is_timer_first: bool) -> None:
     world = cluster(6, seed, has_streams=has_streams)
     staller = next(iter(world.hosts.values()))
     for _ in range(20):
-        is_deaf = world.dice.random() < 0.5
+        is_deaf = world.rng.random() < 0.5
         world.stop(staller, is_deaf=is_deaf)
-        world.run(world.dice.choice([260, 400, 700, 1500, 4000, 20_000]) * MSEC)
+        world.run(world.rng.choice([260, 400, 700, 1500, 4000, 20_000]) * MSEC)
         world.resume(staller, is_timer_first=is_timer_first)
         # Two deaf stalls within one period may hide all answers and stay below what is noticed.
-        world.run(world.dice.choice([2000, 2300] if is_deaf else [10, 300, 2000]) * MSEC)
+        world.run(world.rng.choice([2000, 2300] if is_deaf else [10, 300, 2000]) * MSEC)
     world.judge.demand_no_slander(except_for=staller)
     world.run_until(world.is_content, 30 * SEC)
 
@@ -170,7 +170,7 @@ def starvation(seed: int) -> None:
     starved = next(iter(world.hosts.values()))
     for _ in range(100):
         world.stop(starved)
-        world.run(world.dice.randrange(100, 900) * MSEC)
+        world.run(world.rng.randrange(100, 900) * MSEC)
         world.resume(starved)
         world.run(1 * MSEC)
     world.judge.demand_no_slander(except_for=starved)

@@ -29,18 +29,18 @@ from synod.gossip.effects import (
     AttributesChanged,
     DatagramsBlocked,
     Effect,
+    NodeStalled,
+    ProbeAnswered,
     Refuted,
     SendPacket,
     StatusChanged,
-    StoodStill,
-    Vouched,
 )
 from synod.gossip.events import (
     Event,
     Leave,
+    LinkMonitor,
     MemberAdded,
     MemberRemoved,
-    OwnLink,
     SetAttribute,
     StreamHeard,
     StreamLost,
@@ -151,11 +151,11 @@ class Stage(World):
 
     def do_unplug(self, name: str) -> None:
         self.sever([name], [other for other in self.hosts if other != name])
-        self.step(self._host(name), OwnLink(is_up=False))
+        self.step(self._host(name), LinkMonitor(is_up=False))
 
     def do_plug(self, name: str) -> None:
         self.cut = {pair for pair in self.cut if name not in pair}
-        self.step(self._host(name), OwnLink(is_up=True))
+        self.step(self._host(name), LinkMonitor(is_up=True))
 
     def do_set(self, name: str, attribute: str, value: str | None = None) -> None:
         self.step(self._host(name), SetAttribute(name=attribute, value=value))
@@ -209,7 +209,7 @@ def describe(effect: Effect) -> str:
             return f"-> {peer} {', '.join(describe_message(message) for message in messages)}"
         case StatusChanged(peer=peer, status=status, incarnation=incarnation, accusers=accusers):
             return f"{peer} {status.value} {incarnation}{' by ' + ' '.join(accusers) if accusers else ''}"
-        case Vouched(peer=peer):
+        case ProbeAnswered(peer=peer):
             return f"{peer} answered without a stream"
         case AttributesChanged(peer=peer, attributes=attributes):
             return f"{peer} has {listed(attributes) or 'no attributes'}"
@@ -219,7 +219,7 @@ def describe(effect: Effect) -> str:
             return f"refutes {accuser} as {incarnation}"
         case DatagramsBlocked(peer=peer, is_blocked=is_blocked):
             return f"datagrams of {peer} {'are blocked' if is_blocked else 'pass'}"
-        case StoodStill(span=span):
+        case NodeStalled(span=span):
             return f"stood still for {format_span(span)}"
 
 

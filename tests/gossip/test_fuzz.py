@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.gossip.fuzz import cluster, death, loss, news, partition, stalls, starvation, weather
+from tests.gossip.fuzz import cluster, death, fault_rates, loss, news, partition, stalls, starvation
 from tests.gossip.world import SEC
 from tests.paths import ROOT, SRC
 
@@ -15,9 +15,9 @@ PER_TEST = 12
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
-def test_no_storm_breaks_a_property_and_everybody_finds_together_again(first: int) -> None:
+def test_no_fuzz_run_breaks_a_property_and_everybody_finds_together_again(first: int) -> None:
     for seed in range(first, first + PER_TEST):
-        weather(seed)
+        fault_rates(seed)
 
 
 @pytest.mark.parametrize("nodes", [3, 4, 5, 10, 30])

@@ -21,7 +21,7 @@ from synod.gossip.messages import Profile, Rumour, Suspect
 from synod.gossip.myself import Myself
 from synod.gossip.opinions import Opinions
 from synod.gossip.suspicion import Suspicion
-from tests.gossip.fuzz import cluster, death, loss, news, partition, stalls, starvation, weather
+from tests.gossip.fuzz import cluster, death, fault_rates, loss, news, partition, stalls, starvation
 from tests.gossip.test_machine import SCRIPTS, play
 from tests.gossip.world import SEC, ViolationError
 
@@ -87,7 +87,7 @@ def accusers_do_not_shorten_the_wait(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("time to refute", "the living are not faulty")
 def nobody_waits_for_a_refutation(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Suspicion, "patience", Usec(0))
+    patch.setattr(Suspicion, "timeout_usec", Usec(0))
 
 
 @caught_by("in time")
@@ -182,7 +182,7 @@ def troubles() -> Iterator[Callable[[], object]]:
     yield few_suspicions
     yield lambda: partition(10)
     for seed in range(60):
-        yield lambda seed=seed: weather(seed)  # type: ignore[misc]
+        yield lambda seed=seed: fault_rates(seed)  # type: ignore[misc]
 
 
 def death_of_the_first(seed: int) -> None:

@@ -22,7 +22,7 @@ def test_a_lonely_accuser_waits_longest_and_enough_others_make_it_short() -> Non
     alone = suspicion()
     two = alone.joined_by(NAMES[1])
     three = two.joined_by(NAMES[2])
-    assert (alone.patience, two.patience, three.patience) == (24000, 11382, 4000)
+    assert (alone.timeout_usec, two.timeout_usec, three.timeout_usec) == (24000, 11382, 4000)
     assert three.deadline == 4100
 
 
@@ -36,7 +36,7 @@ def test_an_accuser_counts_once() -> None:
 
 
 def test_where_nobody_could_confirm_the_wait_is_the_shortest() -> None:
-    assert suspicion(confirmations=0).patience == 4000
+    assert suspicion(confirmations=0).timeout_usec == 4000
     assert suspicion(confirmations=0).joined_by(NAMES[1]).accusers == (NAMES[0],)
 
 
@@ -49,13 +49,13 @@ def test_each_new_accuser_shortens_and_the_bounds_hold(confirmations: int, accus
     present = suspicion(confirmations)
     for accuser in accusers:
         joined = present.joined_by(accuser)
-        assert joined is present or joined.patience < present.patience
+        assert joined is present or joined.timeout_usec < present.timeout_usec
         present = joined
-        assert present.shortest <= present.patience <= present.longest
+        assert present.shortest <= present.timeout_usec <= present.longest
         others = min(len({NAMES[0], *accusers}), confirmations + 1)
         assert len(present.accusers) <= others
     formula = 24000 - 20000 * log(len(present.accusers)) / log(confirmations + 1)
-    assert present.patience == pytest.approx(formula, abs=1)
+    assert present.timeout_usec == pytest.approx(formula, abs=1)
 
 
 @pytest.mark.parametrize(("nodes", "shortest", "confirmations"), [

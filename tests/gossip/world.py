@@ -36,7 +36,7 @@ SOCKET_PACKETS_MAX = 90
 """What Linux keeps for a process that does not read, about."""
 
 
-class Dice:
+class Rng:
     """Entropy from a seed."""
 
     def __init__(self, seed: object) -> None:
@@ -151,7 +151,7 @@ class World:
                  has_streams: bool = True, has_codec: bool = True) -> None:
         self.now = 1 * SEC
         self.seed = seed
-        self.dice = random.Random(f"world {seed}")
+        self.rng = random.Random(f"world {seed}")
         self.timing = timing if timing is not None else Timing()
         self.has_streams = has_streams
         self.has_codec = has_codec
@@ -227,13 +227,13 @@ class World:
         host.waiting.clear()
         host.streams.clear()
         host.gossip = Gossip(name=host.name, timing=self.timing,
-                             entropy=Dice((self.seed, host.name, host.life)),
+                             entropy=Rng((self.seed, host.name, host.life)),
                              incarnation=incarnation if incarnation is not None else host.life * 1000)
         self._catch_up(host)
         self.step(host, Tick())
         if self.has_streams:
             life = host.life
-            self.at(self.dice.randrange(HEARTBEAT), lambda: self._beat(host, life))
+            self.at(self.rng.randrange(HEARTBEAT), lambda: self._beat(host, life))
 
     def boot_all(self) -> None:
         for host in self.hosts.values():
@@ -290,7 +290,7 @@ class World:
     # Network
 
     def post(self, source: Host, target: Host, messages: tuple[Message, ...]) -> None:
-        if (source.name, target.name) in self.cut or self.dice.random() < self.loss:
+        if (source.name, target.name) in self.cut or self.rng.random() < self.loss:
             return
         life = target.life
 
@@ -301,7 +301,7 @@ class World:
                         target.waiting.append((source.name, messages))
                 else:
                     self.receive(target, source.name, messages)
-        self.at(self.dice.randrange(self.delay // 4, self.delay), arrive)
+        self.at(self.rng.randrange(self.delay // 4, self.delay), arrive)
 
     def receive(self, target: Host, source: NodeName, messages: tuple[Message, ...]) -> tuple[Effect, ...]:
         return self.step(target, PacketReceived(peer=source, messages=messages))

@@ -2,7 +2,7 @@
 import pytest
 
 from synod.base.errors import StorageError
-from synod.host.generated import BACKSTOP, DROP_IN, BackstopChange, Check, Generated
+from synod.host.generated import DROP_IN, FALLBACK, Check, FallbackChange, Generated
 from synod.host.paths import Paths
 
 QUIET = Check(has_run=True, restored=(), ungated=(), needs_reload=False)
@@ -168,30 +168,30 @@ def test_lines_that_are_no_units_are_skipped(host, generated):
     assert generated.units() == ("web.service",)
 
 
-def test_backstops_follow_the_list(host, generated):
-    assert generated.set_backstops(["web.service", "db.service"]) == BackstopChange(
+def test_fallbacks_follow_the_list(host, generated):
+    assert generated.set_fallbacks(["web.service", "db.service"]) == FallbackChange(
         written=("db.service", "web.service"), removed=()
     )
-    path = host.paths.local_units / "db.service.d" / BACKSTOP
+    path = host.paths.local_units / "db.service.d" / FALLBACK
     assert path.read_text().endswith("[Unit]\nConditionPathExists=/run/synod/grant/db.service\n")
-    assert generated.set_backstops(["db.service"]) == BackstopChange(written=(), removed=("web.service",))
+    assert generated.set_fallbacks(["db.service"]) == FallbackChange(written=(), removed=("web.service",))
     assert not (host.paths.local_units / "web.service.d").exists()
     path.write_text("[Unit]\nConditionPathExists=\n")
-    assert generated.set_backstops(["db.service"]) == BackstopChange(written=("db.service",), removed=())
-    assert generated.backstops() == ("db.service",)
+    assert generated.set_fallbacks(["db.service"]) == FallbackChange(written=("db.service",), removed=())
+    assert generated.fallbacks() == ("db.service",)
 
 
-def test_a_backstop_sorts_before_the_generated_drop_in_and_after_an_override():
-    assert sorted(["override.conf", DROP_IN, BACKSTOP]) == ["override.conf", BACKSTOP, DROP_IN]
+def test_a_fallback_sorts_before_the_generated_drop_in_and_after_an_override():
+    assert sorted(["override.conf", DROP_IN, FALLBACK]) == ["override.conf", FALLBACK, DROP_IN]
 
 
 def test_what_cannot_be_written_is_an_error(host, generated):
     host.paths.local_units.parent.mkdir(parents=True)
     host.paths.local_units.write_text("a file where a directory belongs")
     with pytest.raises(StorageError, match=r"cannot (list|write)"):
-        generated.set_backstops(["db.service"])
+        generated.set_fallbacks(["db.service"])
 
 
-def test_a_backstop_needs_a_unit_name(generated):
+def test_a_fallback_needs_a_unit_name(generated):
     with pytest.raises(ValueError, match="not a unit name"):
-        generated.set_backstops(["../evil.service"])
+        generated.set_fallbacks(["../evil.service"])

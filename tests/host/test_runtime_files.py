@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from synod.base.errors import StorageError
 from synod.host.paths import Paths
 from synod.host.runtime_files import SAMPLE_MAX, GateFiles, Grant
-from synod.model.commands import Ending, Release
-from synod.model.saved_state import Memo
+from synod.model.commands import Release, StopReason
+from synod.model.saved_state import SavedState
 
 
 @pytest.fixture
@@ -253,19 +253,19 @@ def test_the_files_of_an_earlier_agent_are_taken_over(files, paths):
     assert later.mend() == ()
 
 
-def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
-    ending = Release(unit="db.service", node="a", epoch=9, ending=Ending.FAILED, reason="two\nlines")
-    memos = {
-        "db.service": Memo(revision=7, ending=ending),
-        "web.service": Memo(cause="db.service", is_owed=True, begun=5),
-        "app.service": Memo(overruled=(("db@a:b.service", 3), ("all.target", 0)), is_held=True),
-        "synod-gate@web.service.service": Memo(revision=8, is_said=True, until=90_000_000),
+def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
+    ending = Release(unit="db.service", node="a", epoch=9, ending=StopReason.FAILED, reason="two\nlines")
+    saved_states = {
+        "db.service": SavedState(revision=7, ending=ending),
+        "web.service": SavedState(cause="db.service", is_owed=True, begun=5),
+        "app.service": SavedState(overruled=(("db@a:b.service", 3), ("all.target", 0)), is_held=True),
+        "synod-gate@web.service.service": SavedState(revision=8, is_said=True, until=90_000_000),
     }
-    for unit, memo in memos.items():
-        files.write_memo(unit, memo)
-    assert GateFiles(paths).memos() == memos
-    files.remove_memos()
-    assert (files.memos(), files.mend()) == ({}, ())
+    for unit, saved_state in saved_states.items():
+        files.write_saved_state(unit, saved_state)
+    assert GateFiles(paths).saved_states() == saved_states
+    files.remove_saved_states()
+    assert (files.saved_states(), files.mend()) == ({}, ())
 
 
 @pytest.mark.parametrize(
@@ -274,6 +274,6 @@ def test_memos_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
      "revision=0\noverruled=db.service ../3 db.service/-1\n",
      "revision=0\nending=940c\n", "revision=0\nending=940ea161aa64622e73657276696365a174\n"],
 )  # fmt: skip
-def test_a_damaged_memo_says_that_nothing_was_done(files, paths, text):
-    (paths.memos / "web.service").write_text(text)
-    assert files.memos() == {"web.service": Memo()}
+def test_a_damaged_saved_state_says_that_nothing_was_done(files, paths, text):
+    (paths.saved_states / "web.service").write_text(text)
+    assert files.saved_states() == {"web.service": SavedState()}

@@ -18,22 +18,20 @@ from synod.model.commands import (
     Alarm,
     CloseLog,
     Command,
-    Deed,
     Desired,
     DrainNode,
-    Ending,
     Fenced,
     ForgetFailures,
-    Found,
     GiveUpWaiting,
-    GrantOrder,
-    Interruption,
+    InitCluster,
     Join,
     MoveUnit,
+    NewGrant,
     NodeState,
     NoOp,
     Observation,
     Observe,
+    OneshotResult,
     Pause,
     Plan,
     Proof,
@@ -41,16 +39,18 @@ from synod.model.commands import (
     RemoveNode,
     ReportDevices,
     ReportSpecs,
-    RevokeOrder,
-    RoleWish,
+    RequestedRole,
+    Revocation,
     SetAttribute,
+    SetDesired,
     SetNode,
     SetProperty,
     SetTicket,
     SpecReport,
+    StartLock,
+    StopReason,
     TicketVerb,
-    Turn,
-    Wish,
+    UnitExited,
     decode_command,
     encode_command,
 )
@@ -61,17 +61,17 @@ DB, WEB, X = UnitName("db.service"), UnitName("web.service"), UnitName("x.servic
 
 GOLDEN: list[tuple[Command, str]] = [
     (
-        Found(cluster="c", cluster_id="0a", node=A, address="10.0.0.1", port=7000, fingerprint="f0"),
+        InitCluster(cluster="c", cluster_id="0a", node=A, address="10.0.0.1", port=7000, fingerprint="f0"),
         "9701a163a23061a161a831302e302e302e31cd1b58a26630",
     ),
     (AddToken(token="t", secret_hash=b"\x01\x02"), "9302a174c4020102"),
     (
         Join(token="t", secret_hash=b"\x01\x02", node=B, address="10.0.0.2", port=7000, fingerprint="f1",
-             role=RoleWish.WITNESS),
+             role=RequestedRole.WITNESS),
         "9803a174c4020102a162a831302e302e302e32cd1b58a26631a77769746e657373",
     ),
     (
-        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True, since=7, lease_usec=9_000_000),
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7, lease_usec=9_000_000),
         "9704a161a66f6e6c696e65a26231c307ce00895440",
     ),
     (DrainNode(node=A, is_drained=True), "9305a161c3"),
@@ -86,23 +86,23 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (AdoptSpec(unit=DB, node=A), "9308aa64622e73657276696365a161"),
     (
-        Wish(unit=DB, desired=Desired.STARTED, node=A, grants=(GrantOrder(unit=DB, instance=0, node=B),),
+        SetDesired(unit=DB, desired=Desired.STARTED, node=A, grants=(NewGrant(unit=DB, instance=0, node=B),),
              applied=7),
         "9a09aa64622e73657276696365a773746172746564a161c0c2c2c29195aa64622e7365727669636500a162c2c007",
     ),
     (MoveUnit(unit=DB, node=B), "930aaa64622e73657276696365a162"),
     (
-        Plan(revision=7, grants=(GrantOrder(unit=DB, instance=0, node=A, in_place=True),),
-             revokes=(RevokeOrder(unit=WEB, instance=1, epoch=Epoch(5)),)),
+        Plan(revision=7, grants=(NewGrant(unit=DB, instance=0, node=A, in_place=True),),
+             revokes=(Revocation(unit=WEB, instance=1, epoch=Epoch(5)),)),
         "940b079195aa64622e7365727669636500a161c3c09193ab7765622e736572766963650105",
     ),
     (
-        Release(unit=DB, node=A, epoch=Epoch(9), ending=Ending.FAILED, reason="r", was_up=True),
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True),
         "9a0caa64622e73657276696365a16109a66661696c6564a172c3c2c2c2",
     ),
     (
         Observe(node=A, applied=7, observations=(
-            Observation(unit=DB, active="active", is_stopped=True, deed=Deed(revision=5, was_skipped=True)),
+            Observation(unit=DB, active="active", is_stopped=True, oneshot_result=OneshotResult(revision=5, was_skipped=True)),
         )),
         "940da1619194aa64622e73657276696365a6616374697665c39205c307",
     ),
@@ -115,8 +115,8 @@ GOLDEN: list[tuple[Command, str]] = [
     (SetAttribute(node=A, name="rack", value="r1"), "9414a161a47261636ba27231"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),
-    (Turn(unit=DB, node=A, epoch=Epoch(9), is_over=True), "9517aa64622e73657276696365a16109c3"),
-    (Interruption(unit=DB, node=A, epoch=Epoch(9), has_failed=True), "9518aa64622e73657276696365a16109c3"),
+    (StartLock(unit=DB, node=A, epoch=Epoch(9), is_over=True), "9517aa64622e73657276696365a16109c3"),
+    (UnitExited(unit=DB, node=A, epoch=Epoch(9), has_failed=True), "9518aa64622e73657276696365a16109c3"),
     (SetTicket(ticket="north", verb=TicketVerb.GRANT, at_usec=7), "9419a56e6f727468a56772616e7407"),
     (Pause(is_paused=True), "921ac3"),
     (SetProperty(name="Strategy", value="minimal"), "931ba85374726174656779a76d696e696d616c"),
@@ -126,7 +126,7 @@ GOLDEN: list[tuple[Command, str]] = [
 
 OLDER: list[tuple[Command, str]] = [
     (
-        Wish(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),
+        SetDesired(unit=DB, desired=Desired.STARTED, node=A, revision=7, only_if_absent=True),
         "9809aa64622e73657276696365a773746172746564a16107c3c2c2",
     ),
     (
@@ -175,10 +175,10 @@ OLDER: list[tuple[Command, str]] = [
         "9090909090c0ce055d4a80909090010003ce23c34600c3c393ab7765622e73657276696365c0c2c3",
     ),
     (
-        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True, since=7),
+        SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7),
         "9604a161a66f6e6c696e65a26231c307",
     ),
-    (SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_fuse=True), "9504a161a66f6e6c696e65a26231c3"),
+    (SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True), "9504a161a66f6e6c696e65a26231c3"),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None)),
                                      SpecReport(unit=WEB, spec=None)), is_complete=True),
@@ -186,8 +186,8 @@ OLDER: list[tuple[Command, str]] = [
         "9090909090c0ce055d4a80909090010003ce23c3460092ab7765622e73657276696365c0c3",
     ),
     (
-        Plan(revision=7, grants=(GrantOrder(unit=DB, instance=0, node=A),),
-             revokes=(RevokeOrder(unit=WEB, instance=1, epoch=Epoch(5)),)),
+        Plan(revision=7, grants=(NewGrant(unit=DB, instance=0, node=A),),
+             revokes=(Revocation(unit=WEB, instance=1, epoch=Epoch(5)),)),
         "940b079193aa64622e7365727669636500a1619193ab7765622e736572766963650105",
     ),
     (
@@ -197,11 +197,11 @@ OLDER: list[tuple[Command, str]] = [
         "9090909090c0ce055d4a8092ab7765622e73657276696365c0c3",
     ),
     (
-        Release(unit=DB, node=A, epoch=Epoch(9), ending=Ending.FAILED, reason="r"),
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r"),
         "960caa64622e73657276696365a16109a66661696c6564a172",
     ),
     (
-        Release(unit=DB, node=A, epoch=Epoch(9), ending=Ending.FAILED, reason="r", was_up=True),
+        Release(unit=DB, node=A, epoch=Epoch(9), ending=StopReason.FAILED, reason="r", was_up=True),
         "990caa64622e73657276696365a16109a66661696c6564a172c3c2c2",
     ),
     (
@@ -265,7 +265,7 @@ def test_an_unknown_last_field_of_a_newer_release_is_ignored(command: Command, d
 
 
 def test_a_part_of_a_command_is_none() -> None:
-    data = COMMANDS.encode(GrantOrder(unit=DB, instance=0, node=A))
+    data = COMMANDS.encode(NewGrant(unit=DB, instance=0, node=A))
     with pytest.raises(MalformedError, match="a GrantOrder is part of a command, not one"):
         decode_command(data)
 

@@ -7,11 +7,11 @@ import pytest
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import Condition, Operator
-from synod.model.commands import Desired, Ending, NodeState, Release, RoleWish
-from synod.model.recovery import note_failure, refuges
-from synod.model.rows import Failure, NodeRow, Row, Setback
+from synod.model.commands import Desired, NodeState, Release, RequestedRole, StopReason
+from synod.model.recovery import eligible_nodes, note_failure
+from synod.model.rows import FailCount, Failure, NodeRow, Row
 from synod.model.spec import UnitSpec, digest
-from synod.model.spec_index import SpecBook
+from synod.model.spec_index import SpecIndex
 
 A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 DB = UnitName("db.service")
@@ -21,7 +21,7 @@ class Case:
     """A unit that all nodes have, that is wanted and has been up."""
 
     def __init__(self, spec: UnitSpec = UnitSpec(unit=DB)) -> None:  # noqa: B008 (frozen)
-        self.specs = SpecBook()
+        self.specs = SpecIndex()
         self.nodes = {
             name: NodeRow(name=name, address=name, port=1, fingerprint="f", state=NodeState.ONLINE)
             for name in (A, B, C)
@@ -29,20 +29,20 @@ class Case:
         reports = dict.fromkeys(self.nodes, self.specs.add(spec))
         self.row = Row(unit=DB, spec=spec, reports=reports, desired=Desired.STARTED, has_been_up=True)
 
-    def fail(self, node: NodeName, *, ending: Ending = Ending.FAILED) -> None:
+    def fail(self, node: NodeName, *, ending: StopReason = StopReason.FAILED) -> None:
         release = Release(unit=DB, node=node, epoch=Epoch(1), ending=ending, reason="exit-code")
         note_failure(self.row, self.nodes, self.specs, release)
 
     @property
-    def refuges(self) -> list[NodeName]:
-        return refuges(self.row, self.nodes, self.specs)
+    def eligible_nodes(self) -> list[NodeName]:
+        return eligible_nodes(self.row, self.nodes, self.specs)
 
 
 def test_a_failure_of_what_was_up_is_counted_and_the_unit_stays_wanted() -> None:
     case = Case()
     case.fail(A)
     case.fail(A)
-    assert case.row.setbacks == {A: Setback(count=2, reason="exit-code")}
+    assert case.row.fail_counts == {A: FailCount(count=2, reason="exit-code")}
     assert case.row.is_wanted
     assert not case.row.is_given_up_on(A)
     case.fail(A)
@@ -54,15 +54,15 @@ def test_a_start_that_fails_is_no_case_for_recovery() -> None:
     case = Case()
     case.row.has_been_up = False
     case.fail(A)
-    assert case.row.failure == Failure(node=A, ending=Ending.FAILED, reason="exit-code")
-    assert case.row.setbacks == {}
+    assert case.row.failure == Failure(node=A, ending=StopReason.FAILED, reason="exit-code")
+    assert case.row.fail_counts == {}
 
 
 def test_what_ended_by_itself_is_not_recovered() -> None:
     case = Case()
-    case.fail(A, ending=Ending.FINISHED)
-    assert case.row.failure == Failure(node=A, ending=Ending.FINISHED, reason="exit-code")
-    assert case.row.setbacks == {}
+    case.fail(A, ending=StopReason.FINISHED)
+    assert case.row.failure == Failure(node=A, ending=StopReason.FINISHED, reason="exit-code")
+    assert case.row.fail_counts == {}
 
 
 def test_without_a_limit_above_zero_nothing_is_recovered() -> None:
@@ -78,7 +78,7 @@ def test_a_unit_is_given_up_when_every_node_is() -> None:
     case.fail(B)
     assert case.row.is_wanted
     case.fail(C)
-    assert case.row.failure == Failure(node=C, ending=Ending.FAILED, reason="exit-code")
+    assert case.row.failure == Failure(node=C, ending=StopReason.FAILED, reason="exit-code")
     assert [node for node in case.nodes if case.row.is_given_up_on(node)] == [A, B, C]
 
 
@@ -86,20 +86,20 @@ def test_a_unit_is_given_up_when_every_node_is() -> None:
 def test_a_node_that_may_come_back_is_a_hope(state: NodeState) -> None:
     case = Case()
     case.nodes[B].state = state
-    assert case.refuges == [A, B, C]
+    assert case.eligible_nodes == [A, B, C]
     case.nodes[B].is_drained = True
-    assert case.refuges == [A, B, C]
+    assert case.eligible_nodes == [A, B, C]
 
 
 def test_nodes_that_are_none() -> None:
     case = Case()
     case.nodes[A].state = NodeState.LEFT
-    case.nodes[B].role = RoleWish.WITNESS
-    assert case.refuges == [C]
+    case.nodes[B].role = RequestedRole.WITNESS
+    assert case.eligible_nodes == [C]
     case.row.reports[C] = digest(UnitSpec(unit=DB, instances=2))
-    assert case.refuges == []
+    assert case.eligible_nodes == []
     case.row.spec = None
-    assert case.refuges == []
+    assert case.eligible_nodes == []
 
 
 @pytest.mark.parametrize(
@@ -112,4 +112,4 @@ def test_nodes_that_are_none() -> None:
     ],
 )
 def test_nodes_that_the_annotation_leaves(keys: dict[str, object], left: list[NodeName]) -> None:
-    assert Case(replace(UnitSpec(unit=DB), **keys)).refuges == left  # type: ignore[arg-type]
+    assert Case(replace(UnitSpec(unit=DB), **keys)).eligible_nodes == left  # type: ignore[arg-type]

@@ -12,10 +12,10 @@ from synod.base.codec import MalformedError
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model import commands
 from synod.model.attributes import Condition, Operator, Preference
-from synod.model.commands import Command, Desired, Ending, NodeState, Proof, RoleWish, TicketVerb
+from synod.model.commands import Command, Desired, NodeState, Proof, RequestedRole, StopReason, TicketVerb
 from synod.model.placement import Share
 from synod.model.rows import Grant, Row
-from synod.model.snapshot import Imager, decode_state, encode_state
+from synod.model.snapshot import SnapshotEncoder, decode_state, encode_state
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
 from tests.paths import GOLDEN
@@ -78,18 +78,18 @@ def fitting(draw: st.DrawFn, state: ClusterState) -> Command:
         ]
     if row is not None:
         instance, is_found = draw(small), node in row.found
-        order = commands.GrantOrder(unit=unit, instance=instance, node=node, in_place=is_found)
+        order = commands.NewGrant(unit=unit, instance=instance, node=node, in_place=is_found)
         choices.append(commands.Plan(revision=state.revision, grants=(order,), revokes=()))
-        choices += [commands.ForgetFailures(unit=unit, node=where, count=setback.count)
-                    for where, setback in row.setbacks.items()]
+        choices += [commands.ForgetFailures(unit=unit, node=where, count=fail_count.count)
+                    for where, fail_count in row.fail_counts.items()]
     if grant is not None:
-        revoke = commands.RevokeOrder(unit=unit, instance=grant.instance, epoch=grant.epoch)
+        revoke = commands.Revocation(unit=unit, instance=grant.instance, epoch=grant.epoch)
         choices += [
             commands.Plan(revision=state.revision, grants=(), revokes=(revoke,)),
             commands.Release(unit=unit, node=grant.node, epoch=grant.epoch, reason="it did",
-                            ending=draw(st.sampled_from(Ending)), was_up=draw(st.booleans())),
-            commands.Turn(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
-            commands.Interruption(unit=unit, node=grant.node, epoch=grant.epoch,
+                            ending=draw(st.sampled_from(StopReason)), was_up=draw(st.booleans())),
+            commands.StartLock(unit=unit, node=grant.node, epoch=grant.epoch, is_over=draw(st.booleans())),
+            commands.UnitExited(unit=unit, node=grant.node, epoch=grant.epoch,
                                  has_failed=draw(st.booleans())),
         ]
     return draw(st.sampled_from(choices or [commands.AddToken(token="spare", secret_hash=SECRET)]))
@@ -99,17 +99,17 @@ anything = st.one_of(
     builds(commands.AddToken, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET)),
     builds(commands.Join, token=st.sampled_from(["t1", "t2"]), secret_hash=st.just(SECRET), node=nodes,
            address=st.just("192.0.2.1"), port=st.just(8470), fingerprint=st.just("f"),
-           role=st.sampled_from(RoleWish)),
+           role=st.sampled_from(RequestedRole)),
     builds(commands.SetNode, node=nodes, state=st.sampled_from(NodeState),
-           boot=st.sampled_from(["", "b1", "b2"]), has_fuse=st.sampled_from([None, True, False])),
+           boot=st.sampled_from(["", "b1", "b2"]), has_watchdog=st.sampled_from([None, True, False])),
     builds(commands.DrainNode, node=nodes, is_drained=st.booleans()),
     builds(commands.RemoveNode, node=nodes),
     reports(),
     builds(commands.AdoptSpec, unit=units, node=nodes),
-    builds(commands.Wish, unit=units, desired=st.sampled_from(Desired), node=nodes),
+    builds(commands.SetDesired, unit=units, desired=st.sampled_from(Desired), node=nodes),
     builds(commands.MoveUnit, unit=units, node=nodes),
     builds(commands.Release, unit=units, node=nodes, epoch=st.just(Epoch(1)),
-           ending=st.sampled_from(Ending)),
+           ending=st.sampled_from(StopReason)),
     builds(commands.Observe, node=nodes, observations=st.lists(st.builds(
         commands.Observation, unit=units, active=st.sampled_from(["active", "inactive", "failed"])),
         max_size=3).map(tuple)),
@@ -128,12 +128,16 @@ anything = st.one_of(
 def founded() -> ClusterState:
     """Return a cluster of all nodes, whose units were reported."""
     state = ClusterState()
-    state.apply(commands.Found(cluster="c", cluster_id="id", node=NODES[0], address="192.0.2.1", port=8470,
-                              fingerprint="f"), 1)
+    state.apply(
+        commands.InitCluster(
+            cluster="c", cluster_id="id", node=NODES[0], address="192.0.2.1", port=8470, fingerprint="f"
+        ),
+        1,
+    )
     for node in NODES[1:]:
         state.apply(commands.AddToken(token="t", secret_hash=SECRET), state.applied + 1)
         state.apply(commands.Join(token="t", secret_hash=SECRET, node=node, address="192.0.2.1", port=8470,
-                                 fingerprint="f", role=RoleWish.AUTOMATIC), state.applied + 1)
+                                 fingerprint="f", role=RequestedRole.AUTOMATIC), state.applied + 1)
     found = tuple(commands.SpecReport(unit=unit, spec=UnitSpec(unit=unit)) for unit in UNITS)
     for node in NODES:
         state.apply(commands.SetNode(node=node, state=NodeState.ONLINE, boot="b1"), state.applied + 1)
@@ -144,7 +148,7 @@ def founded() -> ClusterState:
 @settings(max_examples=150, deadline=None)
 @given(st.data())
 def test_every_later_command_does_the_same_to_a_state_and_to_its_image(data: st.DataObject) -> None:
-    state, imager = founded(), Imager()
+    state, imager = founded(), SnapshotEncoder()
     image = decode_state(encode_state(state))
     for _ in range(data.draw(st.integers(1, 25))):
         one = data.draw(anything | fitting(state))
@@ -162,7 +166,7 @@ def test_every_later_command_does_the_same_to_a_state_and_to_its_image(data: st.
 
 
 def test_rows_that_a_removal_touches_and_does_not_tell_of_are_written_anew() -> None:
-    state, imager = founded(), Imager()
+    state, imager = founded(), SnapshotEncoder()
     unit, node = UNITS[0], NODES[1]
     for one in (
         commands.Observe(node=node, observations=(commands.Observation(unit=unit, active="active"),)),
@@ -175,14 +179,17 @@ def test_rows_that_a_removal_touches_and_does_not_tell_of_are_written_anew() -> 
 
 
 def test_so_are_instances_that_a_stop_reaches_and_the_next_start() -> None:
-    state, imager = founded(), Imager()
+    state, imager = founded(), SnapshotEncoder()
     (db, web, _), node = UNITS, NODES[0]
     report = commands.SpecReport(unit=web, spec=UnitSpec(unit=web, requires=(db,), instances=None))
     seen = tuple(commands.Observation(unit=unit, active="active") for unit in (db, web))
     for one in (
         *(commands.ReportSpecs(node=name, reports=(report,)) for name in NODES),
         commands.Observe(node=node, observations=seen),
-        *(commands.Wish(unit=db, desired=word, node=node) for word in (Desired.STOPPED, Desired.STARTED)),
+        *(
+            commands.SetDesired(unit=db, desired=word, node=node)
+            for word in (Desired.STOPPED, Desired.STARTED)
+        ),
     ):
         imager.applied(one, state.apply(one, state.applied + 1))
         assert imager.encode(state) == encode_state(state)
@@ -202,12 +209,12 @@ def test_a_turn_of_an_earlier_version_is_that_of_the_grants_with_its_epoch(has_t
     state = founded()
     row = state.rows[UNITS[0]]
     row.grants = {at: Grant(instance=at, node=NODES[at], epoch=Epoch(7 + at)) for at in (0, 1)}
-    row.turns = 7 if has_turn else None  # type: ignore[assignment]
-    assert decode_state(encode_state(state)).rows[row.unit].turns == ({"a": 7} if has_turn else {})
+    row.start_locks = 7 if has_turn else None  # type: ignore[assignment]
+    assert decode_state(encode_state(state)).rows[row.unit].start_locks == ({"a": 7} if has_turn else {})
 
 
 def test_a_big_state_is_prepared_some_rows_at_a_time() -> None:
-    state, imager = founded(), Imager()
+    state, imager = founded(), SnapshotEncoder()
     assert not imager.prepare(state, 2)
     assert imager.prepare(state, 1)
     assert imager.encode(state) == encode_state(state)
@@ -229,9 +236,9 @@ def test_the_first_version_is_read() -> None:
 
 
 def test_preferences_that_knew_no_comparison_are_read() -> None:
-    wish = Preference(attribute="rack", value="r1", score=7)
+    request = Preference(attribute="rack", value="r1", score=7)
     state = founded()
-    report = commands.SpecReport(unit=UNITS[0], spec=UnitSpec(unit=UNITS[0], prefer=(wish,)))
+    report = commands.SpecReport(unit=UNITS[0], spec=UnitSpec(unit=UNITS[0], prefer=(request,)))
     state.apply(commands.ReportSpecs(node=next(iter(state.nodes)), reports=(report,)), 9)
     now, before = map(msgpack.packb, (["rack", "r1", 7, "="], ["rack", "r1", 7]))
     data = encode_state(state)

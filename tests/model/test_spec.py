@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.placement import AMOUNT_MAX, Company, Share, Spread, Use
+from synod.model.placement import AMOUNT_MAX, Affinity, Share, Spread, Use
 from synod.model.spec import NODE_LISTS, UNIT_LISTS, Reaction, UnitSpec, digest
 
 WEB = UnitName("web.service")
@@ -28,7 +28,7 @@ words = st.sampled_from(["a", "b", "rack", "name", "role"])
 scores = st.integers(-INFINITY, INFINITY)
 operators = st.sampled_from([Operator.EQUAL, Operator.UNEQUAL])
 companies = st.lists(
-    st.builds(Company, unit=unit_names, score=st.integers(1, INFINITY - 1)),
+    st.builds(Affinity, unit=unit_names, score=st.integers(1, INFINITY - 1)),
     unique_by=lambda company: company.unit,
     max_size=2,
 ).map(tuple)
@@ -97,8 +97,8 @@ OTHERS = {
     "prefer": Preference(attribute="zzzz", value="x", score=1),
     "uses": Use(attribute="zzzz", amount=1),
     "spread": Spread(attribute="zzzz"),
-    "prefer_with": Company(unit=UnitName("zzzz-other.slice"), score=1),
-    "prefer_apart": Company(unit=UnitName("zzzz-other.slice"), score=1),
+    "prefer_with": Affinity(unit=UnitName("zzzz-other.slice"), score=1),
+    "prefer_apart": Affinity(unit=UnitName("zzzz-other.slice"), score=1),
     "shares": Share(unit=UnitName("zzzz-other.slice"), count=2),
 }
 NUMBERS = ("stickiness", "priority", "failure_limit", "failure_expire_usec", "dependency_timeout_usec")

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from synod.base.ids import UnitName
 from synod.model.spec import UNIT_LISTS, UnitSpec, digest
-from synod.model.spec_index import Edges, SpecBook
+from synod.model.spec_index import Edges, SpecIndex
 
 NAMES = [UnitName(f"{letter}.service") for letter in "abcd"]
 lists = st.lists(st.sampled_from(NAMES), unique=True, max_size=3).map(tuple)
@@ -32,7 +32,7 @@ def test_edges_are_those_of_the_last_spec_of_each_unit(history: list[UnitSpec]) 
     after: dict[UnitName, set[UnitName]] = {}
     before: dict[UnitName, set[UnitName]] = {}
     company: dict[UnitName, set[UnitName]] = {}
-    rivals: dict[UnitName, set[UnitName]] = {}
+    conflicts: dict[UnitName, set[UnitName]] = {}
     for unit, spec in adopted.items():
         for name in (*spec.requires, *spec.binds_to, *spec.requisite, *spec.requires_any):
             needed.setdefault(name, set()).add(unit)
@@ -46,8 +46,8 @@ def test_edges_are_those_of_the_last_spec_of_each_unit(history: list[UnitSpec]) 
             bound.setdefault(unit, set()).add(name)
             company.setdefault(unit, set()).add(name)
         for name in spec.conflicts:
-            rivals.setdefault(name, set()).add(unit)
-            rivals.setdefault(unit, set()).add(name)
+            conflicts.setdefault(name, set()).add(unit)
+            conflicts.setdefault(unit, set()).add(name)
         pairs = [(name, unit) for name in spec.after] + [(unit, name) for name in spec.before]
         for first, second in pairs:
             before.setdefault(first, set()).add(second)
@@ -59,7 +59,7 @@ def test_edges_are_those_of_the_last_spec_of_each_unit(history: list[UnitSpec]) 
         (name, unit) for name, units in bound.items() for unit in units
     }
     assert nonempty(edges.stopped_with) == company
-    assert nonempty(edges.conflicts) == rivals
+    assert nonempty(edges.conflicts) == conflicts
     assert nonempty(edges.after) == after
     assert nonempty(edges.before) == before
 
@@ -77,7 +77,7 @@ def test_an_edge_said_twice_is_taken_back_once() -> None:
 
 
 def test_a_book_keeps_one_copy_of_equal_specs() -> None:
-    book = SpecBook()
+    book = SpecIndex()
     first = book.add(UnitSpec(unit=NAMES[0]))
     second = book.add(UnitSpec(unit=NAMES[0]))
     assert first == second == digest(UnitSpec(unit=NAMES[0]))

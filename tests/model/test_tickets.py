@@ -9,7 +9,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.model.commands import (
     AdoptSpec,
     Desired,
-    Found,
+    InitCluster,
     Observation,
     Observe,
     ReportSpecs,
@@ -30,7 +30,9 @@ EVERYWHERE = replace(SPEC, instances=None)
 
 def state_with(spec: UnitSpec) -> ClusterState:
     state = ClusterState()
-    state.apply(Found(cluster="c", cluster_id="i", node=A, address="192.0.2.1", port=1, fingerprint="f"), 1)
+    state.apply(
+        InitCluster(cluster="c", cluster_id="i", node=A, address="192.0.2.1", port=1, fingerprint="f"), 1
+    )
     annotate(state, spec)
     return state
 

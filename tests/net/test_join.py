@@ -21,11 +21,11 @@ from synod.net.join import (
     JOIN_KIND,
     MEMBER_CODEC,
     Greeting,
+    JoinParameters,
     JoinReply,
     JoinRequest,
     JoinService,
     Member,
-    Wish,
     join,
 )
 from synod.net.keys import TlsIdentity
@@ -39,7 +39,7 @@ FIRST = Member(name=NodeName("a"), address=LOOPBACK, port=1, role="voter", certi
 SHORT = Usec(300 * USEC_PER_MSEC)
 
 
-class Ledger:
+class TokenStore:
     """Spends tokens the way the agent does through the log, in memory."""
 
     def __init__(self, authority: Authority = AUTHORITY) -> None:
@@ -75,46 +75,48 @@ class Ledger:
 class Member1(Node):
     """A member named ``a`` that takes joining nodes."""
 
-    def __init__(self, service: JoinService, ledger: Ledger, settings: StreamSettings) -> None:
-        identity = new_identity("a", ledger.authority)
-        ledger.members["a"] = fingerprint(identity.certificate_pem)
-        super().__init__(identity, settings, ledger.members)
+    def __init__(self, service: JoinService, tokens: TokenStore, settings: StreamSettings) -> None:
+        identity = new_identity("a", tokens.authority)
+        tokens.members["a"] = fingerprint(identity.certificate_pem)
+        super().__init__(identity, settings, tokens.members)
         self.pool = StreamPool(identity, self, self.is_member, settings, service.serve)
 
 
-def start_member(cluster: Cluster, ledger: Ledger, service: JoinService | None = None) -> Node:
+def start_member(cluster: Cluster, tokens: TokenStore, service: JoinService | None = None) -> Node:
     settings = StreamSettings(join_usec=Usec(600_000))
-    service = service or JoinService(ledger.authority.certificate_pem, ledger.authorize)
-    return cluster.start(Member1(service, ledger, settings))
+    service = service or JoinService(tokens.authority.certificate_pem, tokens.authorize)
+    return cluster.start(Member1(service, tokens, settings))
 
 
-def new_wish(token: Token, node: str = "b") -> Wish:
+def join_parameters(token: Token, node: str = "b") -> JoinParameters:
     key = create_key()
     request = JoinRequest(
         token_id=token.id, secret=token.secret, node=NodeName(node), address="",
         request_pem=create_request(NodeName(node), key), port=4711,
     )  # fmt: skip
-    return Wish(token=token, request=request, key_pem=key)
+    return JoinParameters(token=token, request=request, key_pem=key)
 
 
-async def failure(member: Node, wish: Wish, *, patience: Usec = SHORT) -> SynodError:
+async def failure(member: Node, parameters: JoinParameters, *, timeout_usec: Usec = SHORT) -> SynodError:
     with pytest.raises(SynodError) as caught:
-        await join(LOOPBACK, member.pool.server.port, wish, reach=Usec(2_000_000), patience=patience)
+        await join(
+            LOOPBACK, member.pool.server.port, parameters, reach=Usec(2_000_000), timeout_usec=timeout_usec
+        )
     assert "\n" not in str(caught.value)
     return caught.value
 
 
 async def test_a_node_joins_and_is_a_member(cluster: Cluster) -> None:
-    ledger = Ledger()
-    member = start_member(cluster, ledger)
-    wish = new_wish(ledger.new_token())
-    reply = await join(LOOPBACK, member.pool.server.port, wish)
-    assert ledger.asked == [dataclasses.replace(wish.request, address=LOOPBACK)]
+    tokens = TokenStore()
+    member = start_member(cluster, tokens)
+    parameters = join_parameters(tokens.new_token())
+    reply = await join(LOOPBACK, member.pool.server.port, parameters)
+    assert tokens.asked == [dataclasses.replace(parameters.request, address=LOOPBACK)]
     assert (reply.role, reply.authority_key_pem) == ("voter", AUTHORITY.key_pem)
     identity = TlsIdentity(
-        authority_pem=reply.authority_pem, certificate_pem=reply.certificate_pem, key_pem=wish.key_pem
+        authority_pem=reply.authority_pem, certificate_pem=reply.certificate_pem, key_pem=parameters.key_pem
     )
-    joined = cluster.start(Node(identity, StreamSettings(), ledger.members))
+    joined = cluster.start(Node(identity, StreamSettings(), tokens.members))
     assert joined.name == "b"
     member.knows(joined)
     await joined.log.has("connected a")
@@ -123,25 +125,25 @@ async def test_a_node_joins_and_is_a_member(cluster: Cluster) -> None:
 
 
 async def test_a_used_token_is_refused_in_the_clusters_words(cluster: Cluster) -> None:
-    ledger = Ledger()
-    member = start_member(cluster, ledger)
-    token = ledger.new_token()
-    await join(LOOPBACK, member.pool.server.port, new_wish(token))
-    error = await failure(member, new_wish(token, "c"))
+    tokens = TokenStore()
+    member = start_member(cluster, tokens)
+    token = tokens.new_token()
+    await join(LOOPBACK, member.pool.server.port, join_parameters(token))
+    error = await failure(member, join_parameters(token, "c"))
     assert str(error) == "the token is not valid; it may have been used already"
     assert error.exit_status is ExitStatus.REFUSED
 
 
 async def test_a_wrong_secret_is_refused(cluster: Cluster) -> None:
-    ledger = Ledger()
-    token = dataclasses.replace(ledger.new_token(), secret="a" * 26)
-    error = await failure(start_member(cluster, ledger), new_wish(token))
+    tokens = TokenStore()
+    token = dataclasses.replace(tokens.new_token(), secret="a" * 26)
+    error = await failure(start_member(cluster, tokens), join_parameters(token))
     assert str(error) == "the token is not valid; it may have been used already"
 
 
 async def test_a_name_that_is_taken_is_refused_in_the_clusters_words(cluster: Cluster) -> None:
-    ledger = Ledger()
-    error = await failure(start_member(cluster, ledger), new_wish(ledger.new_token(), "a"))
+    tokens = TokenStore()
+    error = await failure(start_member(cluster, tokens), join_parameters(tokens.new_token(), "a"))
     assert str(error) == "there is a node 'a' already; remove it first"
 
 
@@ -149,9 +151,9 @@ async def test_the_exit_status_travels_with_the_words(cluster: Cluster) -> None:
     async def no_quorum(request: JoinRequest) -> JoinReply:
         raise NotQuorateError(f"no quorum, so '{request.node}' cannot join now; try again later")
 
-    ledger = Ledger()
-    member = start_member(cluster, ledger, JoinService(AUTHORITY.certificate_pem, no_quorum))
-    error = await failure(member, new_wish(ledger.new_token()))
+    tokens = TokenStore()
+    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, no_quorum))
+    error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, NotQuorateError)
     assert str(error) == "no quorum, so 'b' cannot join now; try again later"
 
@@ -163,22 +165,22 @@ async def test_the_exit_status_travels_with_the_words(cluster: Cluster) -> None:
 async def test_nonsense_is_refused_before_the_agent_is_asked(
     cluster: Cluster, changes: dict[str, object], words: str
 ) -> None:
-    ledger = Ledger()
-    wish = new_wish(ledger.new_token())
-    request = dataclasses.replace(wish.request, **changes)  # type: ignore[arg-type]
-    error = await failure(start_member(cluster, ledger), dataclasses.replace(wish, request=request))
+    tokens = TokenStore()
+    parameters = join_parameters(tokens.new_token())
+    request = dataclasses.replace(parameters.request, **changes)  # type: ignore[arg-type]
+    error = await failure(start_member(cluster, tokens), dataclasses.replace(parameters, request=request))
     assert words in str(error)
-    assert ledger.asked == []
+    assert tokens.asked == []
 
 
 async def test_a_token_of_another_cluster_is_called_that_and_not_told(cluster: Cluster) -> None:
-    ledger = Ledger()
-    member = start_member(cluster, ledger)
-    error = await failure(member, new_wish(new_token(fingerprint(FOREIGN.certificate_pem))))
+    tokens = TokenStore()
+    member = start_member(cluster, tokens)
+    error = await failure(member, join_parameters(new_token(fingerprint(FOREIGN.certificate_pem))))
     assert str(error).startswith("the token is for another cluster than 'prod' at 127.0.0.1 port")
     assert isinstance(error, RefusedError)
     await member.log.has("refused 127.0.0.1: joining failed")
-    assert ledger.asked == []
+    assert tokens.asked == []
 
 
 async def test_a_man_in_the_middle_hears_no_secret() -> None:
@@ -196,27 +198,27 @@ async def test_a_man_in_the_middle_hears_no_secret() -> None:
     async with await asyncio.start_server(impersonate, LOOPBACK, 0, ssl=theirs) as server:
         port = server.sockets[0].getsockname()[1]
         with pytest.raises(RefusedError, match="does not prove that it belongs to 'prod'"):
-            await join(LOOPBACK, port, new_wish(Ledger().new_token()))
+            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()))
         await heard.until(lambda: len(heard.lines) == 1)
     assert heard.lines == ["heard b''"]
 
 
 async def test_an_expired_certificate_is_explained_with_the_clock(cluster: Cluster) -> None:
-    ledger = Ledger()
-    member = start_member(cluster, ledger)
+    tokens = TokenStore()
+    member = start_member(cluster, tokens)
     late = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
     with pytest.raises(RefusedError, match="the clock here says 2100-01-01"):
-        await join(LOOPBACK, member.pool.server.port, new_wish(ledger.new_token()), now=late)
+        await join(LOOPBACK, member.pool.server.port, join_parameters(tokens.new_token()), now=late)
 
 
 async def test_a_closed_port_is_one_clear_line() -> None:
     with pytest.raises(SynodError, match=r"cannot reach 127\.0\.0\.1 port 1: connection refused; is synod"):
-        await join(LOOPBACK, 1, new_wish(Ledger().new_token()))
+        await join(LOOPBACK, 1, join_parameters(TokenStore().new_token()))
 
 
 async def test_a_name_that_does_not_resolve_is_one_clear_line() -> None:
     with pytest.raises(SynodError, match=r"cannot reach nowhere\.invalid port 1: "):
-        await join("nowhere.invalid", 1, new_wish(Ledger().new_token()))
+        await join("nowhere.invalid", 1, join_parameters(TokenStore().new_token()))
 
 
 @contextlib.asynccontextmanager
@@ -245,13 +247,13 @@ async def stranger(words: bytes | None, context: ssl.SSLContext | None = None) -
 async def test_a_server_in_clear_is_no_synod_node(words: bytes) -> None:
     async with stranger(words) as port:
         with pytest.raises(SynodError, match="is not a Synod node; check address and port"):
-            await join(LOOPBACK, port, new_wish(Ledger().new_token()), reach=Usec(2_000_000))
+            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()), reach=Usec(2_000_000))
 
 
 async def test_a_server_that_hangs_up_is_one_clear_line() -> None:
     async with stranger(b"") as port:
         with pytest.raises(SynodError, match=r"127\.0\.0\.1 port \d+ hung up; check address and port"):
-            await join(LOOPBACK, port, new_wish(Ledger().new_token()))
+            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()))
 
 
 @pytest.mark.parametrize("protocols", [[], ["h2"], ["synod-join/1"]])
@@ -260,27 +262,27 @@ async def test_another_tls_server_is_no_synod_node(protocols: list[str]) -> None
     context.set_alpn_protocols(protocols)
     async with stranger(b"HTTP/1.1 400 Bad Request\r\n\r\n", context) as port:
         with pytest.raises(SynodError, match="is not a Synod node; check address and port"):
-            await join(LOOPBACK, port, new_wish(Ledger().new_token()), reach=Usec(2_000_000))
+            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()), reach=Usec(2_000_000))
 
 
 async def test_a_server_that_says_nothing_is_given_up_in_time() -> None:
     async with stranger(None) as port:
         begin = time.monotonic()
         with pytest.raises(SynodError, match=r"no answer from 127\.0\.0\.1 port"):
-            await join(LOOPBACK, port, new_wish(Ledger().new_token()), reach=SHORT)
+            await join(LOOPBACK, port, join_parameters(TokenStore().new_token()), reach=SHORT)
         assert time.monotonic() - begin < 2
 
 
 async def test_no_answer_after_the_secret_was_told_is_an_unknown_outcome(cluster: Cluster) -> None:
-    ledger, asked = Ledger(), Log()
+    tokens, asked = TokenStore(), Log()
 
     async def think(request: JoinRequest) -> JoinReply:
         asked.note("asked")
         await asyncio.Event().wait()
         raise AssertionError
 
-    member = start_member(cluster, ledger, JoinService(AUTHORITY.certificate_pem, think))
-    error = await failure(member, new_wish(ledger.new_token()))
+    member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, think))
+    error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, IndefiniteError)
     assert str(error).endswith("may have agreed; run the same command again")
     await asked.has("asked")
@@ -288,9 +290,11 @@ async def test_no_answer_after_the_secret_was_told_is_an_unknown_outcome(cluster
 
 
 async def test_a_certificate_for_another_key_is_not_accepted(cluster: Cluster) -> None:
-    ledger = Ledger()
-    wish = new_wish(ledger.new_token())
-    error = await failure(start_member(cluster, ledger), dataclasses.replace(wish, key_pem=create_key()))
+    tokens = TokenStore()
+    parameters = join_parameters(tokens.new_token())
+    error = await failure(
+        start_member(cluster, tokens), dataclasses.replace(parameters, key_pem=create_key())
+    )
     assert "sent a certificate that is not for this node" in str(error)
 
 
@@ -299,8 +303,8 @@ async def test_a_certificate_for_another_key_is_not_accepted(cluster: Cluster) -
     [b"\0" * 64, b"\xff" * 64, encode_frame(9, b"x"), encode_frame(JOIN_KIND, b"\xc1"), b"\0\1\0\0", b""],
 )
 async def test_rubbish_from_a_joining_node_ends_its_connection(cluster: Cluster, words: bytes) -> None:
-    ledger = Ledger()
-    member = start_member(cluster, ledger)
+    tokens = TokenStore()
+    member = start_member(cluster, tokens)
     reader, writer = await asyncio.open_connection(
         LOOPBACK, member.pool.server.port, ssl=joining_context(), server_hostname="synod"
     )
@@ -310,5 +314,5 @@ async def test_rubbish_from_a_joining_node_ends_its_connection(cluster: Cluster,
         with contextlib.suppress(OSError):
             await reader.read()
     await member.log.has("refused 127.0.0.1: joining failed")
-    assert ledger.asked == []
+    assert tokens.asked == []
     assert member.pool.server.admission.open_total == 0

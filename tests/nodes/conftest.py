@@ -71,10 +71,10 @@ def deb() -> Path:
     return found[0]
 
 
-def at_once(deed: Callable[[str], object], nodes: tuple[str, ...]) -> None:
+def at_once(action: Callable[[str], object], nodes: tuple[str, ...]) -> None:
     """Do something on all of these nodes side by side: each takes 0.2 s for a daemon-reload."""
     with ThreadPoolExecutor() as pool:
-        list(pool.map(deed, nodes))
+        list(pool.map(action, nodes))
 
 
 @dataclass

@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.commands import Desired, NodeState, RoleWish
-from synod.model.placement import Company
-from synod.model.rows import Grant, NodeRow, Row, Setback
+from synod.model.commands import Desired, NodeState, RequestedRole
+from synod.model.placement import Affinity
+from synod.model.rows import FailCount, Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 
@@ -53,9 +53,11 @@ def few(draw: st.DrawFn, things: tuple[object, ...], most: int = 2) -> tuple[obj
     return tuple(draw(st.lists(st.sampled_from(things), unique=True, max_size=most))) if things else ()
 
 
-def likings(draw: st.DrawFn, units: tuple[UnitName, ...]) -> tuple[Company, ...]:
+def affinities(draw: st.DrawFn, units: tuple[UnitName, ...]) -> tuple[Affinity, ...]:
     scores = st.sampled_from([1, 7, 100, 5000])
-    return tuple(Company(unit=unit, score=draw(scores)) for unit in (few(draw, units) if draw(some) else ()))
+    return tuple(
+        Affinity(unit=unit, score=draw(scores)) for unit in (few(draw, units) if draw(some) else ())
+    )
 
 
 @st.composite
@@ -65,7 +67,7 @@ def clusters(draw: st.DrawFn) -> ClusterState:
     specs = []
     for unit in units:
         others = tuple(name for name in units if name != unit)
-        wishes = few(draw, (*(f"name={node}" for node in nodes), "rack=r1", "rack=r2", "ram=@"), 3)
+        preferences = few(draw, (*(f"name={node}" for node in nodes), "rack=r1", "rack=r2", "ram=@"), 3)
         values = st.sampled_from([5, -5, 100, INFINITY, -INFINITY])
         keys: dict[str, object] = {
             "nodes": few(draw, nodes, 3) if draw(st.booleans()) else (),
@@ -73,7 +75,7 @@ def clusters(draw: st.DrawFn) -> ClusterState:
             "where": draw(st.sampled_from([(), (), (), (NOT_RACK_1,), (LARGE,)])),
             "prefer": tuple(
                 Preference(attribute=name, value=value, score=7 if value == "@" else draw(values))
-                for name, _, value in (str(wish).partition("=") for wish in wishes)
+                for name, _, value in (str(request).partition("=") for request in preferences)
             ) + ((replace(MUCH, score=draw(values)),) if draw(some) else ()),
             "stickiness": draw(st.sampled_from([0, 1, 1, 50, INFINITY])),
             "priority": draw(st.sampled_from([0, 0, 1, 2])),
@@ -81,7 +83,7 @@ def clusters(draw: st.DrawFn) -> ClusterState:
             "failure_limit": draw(st.sampled_from([0, 1, 3])),
             "colocate_with": few(draw, others) if draw(st.booleans()) else (),
             "separate_from": few(draw, others) if draw(st.booleans()) else (),
-            "prefer_with": likings(draw, others), "prefer_apart": likings(draw, others),
+            "prefer_with": affinities(draw, others), "prefer_apart": affinities(draw, others),
             "starts_first": draw(some),
             "is_managed": not draw(some), "fails_back": draw(some), "has_influence": not draw(some),
             "tickets": ("north",) if draw(some) else (),
@@ -91,7 +93,7 @@ def clusters(draw: st.DrawFn) -> ClusterState:
     state.properties["Strategy"] = "minimal" if draw(some) else ""
     for machine in state.nodes.values():
         machine.is_drained = draw(some)
-        machine.role = draw(st.sampled_from([RoleWish.AUTOMATIC] * 5 + [RoleWish.WITNESS]))
+        machine.role = draw(st.sampled_from([RequestedRole.AUTOMATIC] * 5 + [RequestedRole.WITNESS]))
         machine.state = draw(st.sampled_from([NodeState.ONLINE] * 5 + [NodeState.LOST, NodeState.LEAVING]))
         machine.attributes = draw(st.sampled_from([{}, {"rack": "r1"}, {"rack": "r2", "ram": "64"}]))
     for unit, row in state.rows.items():
@@ -106,7 +108,7 @@ def clusters(draw: st.DrawFn) -> ClusterState:
             row.reports.pop(nodes[-1])
         for node in nodes:
             if draw(some):
-                row.setbacks[node] = Setback(count=draw(st.sampled_from([1, 3])), reason="r")
+                row.fail_counts[node] = FailCount(count=draw(st.sampled_from([1, 3])), reason="r")
         if draw(st.booleans()):
             row.homes.setdefault(0, draw(st.sampled_from(nodes)))
     return state

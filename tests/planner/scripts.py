@@ -21,9 +21,8 @@ from synod.model.commands import (
     Command,
     Desired,
     DrainNode,
-    Ending,
     ForgetFailures,
-    Found,
+    InitCluster,
     Join,
     MoveUnit,
     NodeState,
@@ -32,13 +31,14 @@ from synod.model.commands import (
     Pause,
     Release,
     ReportSpecs,
-    RoleWish,
+    RequestedRole,
     SetAttribute,
+    SetDesired,
     SetNode,
     SetTicket,
     SpecReport,
+    StopReason,
     TicketVerb,
-    Wish,
 )
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -61,10 +61,10 @@ class Stage:
     def node(self, name: NodeName) -> None:
         keys = {"node": name, "address": name, "port": 1, "fingerprint": name}
         if not self.state.nodes:
-            self.add(Found(cluster="c", cluster_id="i", **keys))  # type: ignore[arg-type]
+            self.add(InitCluster(cluster="c", cluster_id="i", **keys))  # type: ignore[arg-type]
         else:
             self.add(AddToken(token=name, secret_hash=b"s"))
-            join = Join(token=name, secret_hash=b"s", role=RoleWish.AUTOMATIC, **keys)  # type: ignore[arg-type]
+            join = Join(token=name, secret_hash=b"s", role=RequestedRole.AUTOMATIC, **keys)  # type: ignore[arg-type]
             self.add(join)
         self.add(SetNode(node=name, state=NodeState.ONLINE, boot="1"))
 
@@ -90,7 +90,7 @@ class Stage:
             self.add(found)
         raise AssertionError("planning does not come to rest")
 
-    def release(self, unit: str, node: str, ending: Ending) -> Release:
+    def release(self, unit: str, node: str, ending: StopReason) -> Release:
         grant = self.state.rows[UnitName(unit)].grant_on(NodeName(node))
         assert grant is not None, f"{unit} has no grant on {node}"
         return Release(
@@ -98,8 +98,8 @@ class Stage:
         )
 
 
-def _wish(desired: Desired) -> Callable[..., Command]:
-    return lambda stage, unit: Wish(unit=unit, desired=desired, node=next(iter(stage.state.nodes)))
+def _request(desired: Desired) -> Callable[..., Command]:
+    return lambda stage, unit: SetDesired(unit=unit, desired=desired, node=next(iter(stage.state.nodes)))
 
 
 def _see(active: str) -> Callable[..., Command]:
@@ -112,13 +112,13 @@ def _set(stage: Stage, node: str, word: str) -> Command:
 
 
 def _forget(stage: Stage, unit: str, node: str) -> Command:
-    count = stage.state.rows[UnitName(unit)].setbacks[NodeName(node)].count
+    count = stage.state.rows[UnitName(unit)].fail_counts[NodeName(node)].count
     return ForgetFailures(unit=UnitName(unit), node=NodeName(node), count=count)
 
 
 EVENTS: dict[str, Callable[..., Command | None]] = {
-    "start": _wish(Desired.STARTED),
-    "stop": _wish(Desired.STOPPED),
+    "start": _request(Desired.STARTED),
+    "stop": _request(Desired.STOPPED),
     "move": lambda stage, unit, node: MoveUnit(unit=unit, node=node),
     "drain": lambda stage, node: DrainNode(node=node, is_drained=True),
     "undrain": lambda stage, node: DrainNode(node=node, is_drained=False),
@@ -127,9 +127,9 @@ EVENTS: dict[str, Callable[..., Command | None]] = {
     "set": _set,
     "up": _see("active"),
     "down": _see("failed"),
-    "failed": lambda stage, unit, node: stage.release(unit, node, Ending.FAILED),
-    "ended": lambda stage, unit, node: stage.release(unit, node, Ending.FINISHED),
-    "stopped": lambda stage, unit, node: stage.release(unit, node, Ending.STOPPED),
+    "failed": lambda stage, unit, node: stage.release(unit, node, StopReason.FAILED),
+    "ended": lambda stage, unit, node: stage.release(unit, node, StopReason.FINISHED),
+    "stopped": lambda stage, unit, node: stage.release(unit, node, StopReason.STOPPED),
     "forget": _forget,
     "pause": lambda stage: Pause(is_paused=True),
     "ticket": lambda stage, verb, name: SetTicket(ticket=name, verb=TicketVerb(verb), at_usec=1),

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from synod.sim import world
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -19,5 +19,5 @@ def _salted() -> Iterator[None]:
     salt = os.environ.get("SYNOD_SALT", "")
     with pytest.MonkeyPatch.context() as patch:
         if salt:
-            patch.setattr(world, "Dice", lambda *seed: Dice(*seed, salt))
+            patch.setattr(world, "Rng", lambda *seed: Rng(*seed, salt))
         yield

@@ -109,7 +109,7 @@ def node_of(world: World, name: str) -> Node:
 def voters(world: World) -> tuple[str, ...]:
     """Return who votes by the leader's word; nobody while none leads."""
     leader = world.leader()
-    return tuple(sorted(node_of(world, leader.name).ledger.voters)) if leader is not None else ()
+    return tuple(sorted(node_of(world, leader.name).log_core.voters)) if leader is not None else ()
 
 
 def becomes(world: World, condition: Callable[[], bool], what: str, usec: int = 30 * SEC) -> None:
@@ -193,4 +193,4 @@ def with_devices(world: World, target: str, behaviour: str, *fencers: str) -> No
         assert agent is not None
         agent.step(DevicesLoaded(targets=tuple(world[name].devices)))
     world.run(2 * SEC)
-    assert not state(world).nodes[NodeName(target)].has_fuse
+    assert not state(world).nodes[NodeName(target)].has_watchdog

@@ -12,7 +12,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.protocol.requests import RestartUnits, StartUnits, StopUnits
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, cluster, on, synodctl, systemctl, u, where
@@ -58,10 +58,10 @@ class Mixture:
 
     def __init__(self, seed: int, nodes: str) -> None:
         self.homes = dict(zip(UNITS, nodes, strict=True))
-        dice = self.dice = Dice("mixture", seed)
-        pairs = [pair for pair in itertools.combinations(UNITS, 2) for _ in range(dice.below(3))]
+        rng = self.rng = Rng("mixture", seed)
+        pairs = [pair for pair in itertools.combinations(UNITS, 2) for _ in range(rng.below(3))]
         self.edges = [Edge(unit, self._pick(self.keys), other) for other, unit in pairs]
-        self.everywhere = [name for name in UNITS if dice.below(3) == 0]
+        self.per_node = [name for name in UNITS if rng.below(3) == 0]
         specs = (on(name, *self._nodes(name), **self._keys(name)) for name in UNITS)
         self.world = cluster(*specs, seed=seed)
         self._runs = count_runs(self.world)
@@ -71,7 +71,7 @@ class Mixture:
         self.crashed, self.typed = set[str](), list[str]()
 
     def _pick(self, choices: Sequence[str]) -> str:
-        return choices[self.dice.below(len(choices))]
+        return choices[self.rng.below(len(choices))]
 
     def _nodes(self, name: str) -> str:
         return self.homes[name]
@@ -80,12 +80,12 @@ class Mixture:
         own = [edge for edge in self.edges if edge.unit == name]
         keys = {key: " ".join({edge.other: 0 for edge in own if edge.key == key}) for key in self.keys}
         after = " ".join({edge.other: 0 for edge in own})
-        instances = None if name in self.everywhere else 1
+        instances = None if name in self.per_node else 1
         return {**keys, "after": after, "failure_limit": 0, "instances": instances}
 
     def __str__(self) -> str:
         edges = ", ".join(f"{edge.unit} {edge.key} {edge.other}" for edge in self.edges)
-        return f"{edges}; {self.homes}; Instances=all: {self.everywhere}; {', '.join(self.typed)}"
+        return f"{edges}; {self.homes}; Instances=all: {self.per_node}; {', '.join(self.typed)}"
 
     def draw(self) -> tuple[str, str]:
         return self._pick(COMMANDS), self._pick(UNITS)
@@ -118,7 +118,7 @@ class Mixture:
         verb = command.split()[-1]
         is_passed_on = verb in ("stop", "restart") and self.above([name], up) != {name}
         if name not in up and (verb == "crash" or is_passed_on):
-            is_here = command == "stop" and name not in self.everywhere
+            is_here = command == "stop" and name not in self.per_node
             return name not in self.crashed or not (is_here or command == "synodctl stop")
         pulled = self.below([name], PULLS) if verb in ("start", "restart") else set()
         pulled |= self.below(self.above([name], up), PULLS) if verb == "restart" else set()

@@ -10,10 +10,10 @@ from typing import Final
 
 import pytest
 
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, cluster, on, u, where
 
@@ -41,7 +41,7 @@ def isolate(world: World, node: str, _: str) -> None:
     world.run(3 * SEC)
 
 
-DEEDS: Final[tuple[Callable[[World, str, str], object], ...]] = (
+ACTIONS: Final[tuple[Callable[[World, str, str], object], ...]] = (
     *(lambda w, node, name, verb=verb: w.systemctl(node, verb, u(name))
       for verb in ("start", "start", "start", "stop", "restart")),
     lambda w, node, name: w.synodctl(node, StartUnits(unit=u(name), is_waiting=False)),
@@ -50,24 +50,24 @@ DEEDS: Final[tuple[Callable[[World, str, str], object], ...]] = (
 )  # fmt: skip
 
 
-def draw_spec(dice: Dice, name: str) -> UnitSpec:
-    keys: dict[str, object] = {"instances": None if dice.chance(0.35) else 1}
+def draw_spec(rng: Rng, name: str) -> UnitSpec:
+    keys: dict[str, object] = {"instances": None if rng.chance(0.35) else 1}
     if earlier := NAMES[: NAMES.index(name)]:
-        key, other = dice.pick(KEYS), dice.pick(earlier)
+        key, other = rng.pick(KEYS), rng.pick(earlier)
         keys |= dict.fromkeys((key, "after") if key in ORDERED else (key,), other)
-    return on(name, *dice.pick(("a", "b", "c", "ab", "ac", "bc")), **keys)
+    return on(name, *rng.pick(("a", "b", "c", "ab", "ac", "bc")), **keys)
 
 
 def life(seed: int, *, is_harassed: bool) -> Iterator[object]:
     """Yield what is to be seen after each deed, until one is left waiting."""
-    dice = Dice("twins", seed)
-    specs = {name: draw_spec(dice, name) for name in NAMES}
+    rng = Rng("twins", seed)
+    specs = {name: draw_spec(rng, name) for name in NAMES}
     world = cluster(*specs.values())
     world.run(3 * SEC)
     machines = world.machines.values()
     for _ in range(8):
-        name = dice.pick(NAMES)
-        call = dice.pick(DEEDS)(world, dice.pick(specs[name].nodes), name)
+        name = rng.pick(NAMES)
+        call = rng.pick(ACTIONS)(world, rng.pick(specs[name].nodes), name)
         world.run(2 * SEC)
         status = getattr(call, "status", 0)
         if status is None or not all(machine.is_on for machine in machines):
@@ -77,7 +77,7 @@ def life(seed: int, *, is_harassed: bool) -> Iterator[object]:
                 machine.kill_agent()
             world.run(1500 * MSEC)
         runs = {one: sum(machine.services.runs(u(one)) for machine in machines) for one in NAMES}
-        nodes = [(machine.boots, machine.services.show(FUSE).active) for machine in machines]
+        nodes = [(machine.boots, machine.services.show(WATCHDOG).active) for machine in machines]
         yield status, {one: where(world, one) for one in NAMES}, runs, nodes
 
 

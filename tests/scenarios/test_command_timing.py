@@ -33,20 +33,20 @@ class Story:
     work_usec: int
 
 
-def invent(dice: Random) -> Story:
-    names, specs = NAMES[: dice.choice((2, 3))], list[UnitSpec]()
+def invent(rng: Random) -> Story:
+    names, specs = NAMES[: rng.choice((2, 3))], list[UnitSpec]()
     for place, name in enumerate(names):
-        (nodes, instances), provider = dice.choice(PLACES), dice.choice(names[: place or 1])
-        keys = {dice.choice(KEYS): provider, "after": provider} if place else {}
+        (nodes, instances), provider = rng.choice(PLACES), rng.choice(names[: place or 1])
+        keys = {rng.choice(KEYS): provider, "after": provider} if place else {}
         specs.append(on(name, *nodes, instances=instances, **keys))
-    kinds = dice.choices((StartUnits, StopUnits), k=dice.choice((2, 3, 3)))
-    words = [kind(unit=u(dice.choice(names)), is_waiting=False) for kind in kinds]
+    kinds = rng.choices((StartUnits, StopUnits), k=rng.choice((2, 3, 3)))
+    words = [kind(unit=u(rng.choice(names)), is_waiting=False) for kind in kinds]
     return Story(
         specs=specs,
-        up=[name for name in names if dice.random() < 0.6],
-        words=[(word, dice.choice((0, 2, 5, 10, 20, 40, 100)) * MSEC) for word in words],
-        mishap=dice.choice(("", "", "late", "killed")),
-        work_usec=dice.choice((20, 20, 100)) * MSEC,
+        up=[name for name in names if rng.random() < 0.6],
+        words=[(word, rng.choice((0, 2, 5, 10, 20, 40, 100)) * MSEC) for word in words],
+        mishap=rng.choice(("", "", "late", "killed")),
+        work_usec=rng.choice((20, 20, 100)) * MSEC,
     )
 
 
@@ -85,17 +85,17 @@ def test_the_pace_of_words_does_not_matter(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(40))
 def test_nor_does_it_matter_that_a_node_was_away(seed: int) -> None:
     """Two units only: a stop is not passed on by way of one that is down with its node."""
-    dice = Random(f"away {seed} {os.environ.get('SYNOD_SALT', '')}")
-    story = invent(dice)
+    rng = Random(f"away {seed} {os.environ.get('SYNOD_SALT', '')}")
+    story = invent(rng)
     words = [(word, pause) for word, pause in story.words if word.unit != u("top")]
     story = replace(story, specs=story.specs[:2], up=list(NAMES[:2]), words=words[:2])
     world, node = begin(story), story.specs[0].nodes[0]
-    if is_off := dice.random() < 0.6:
+    if is_off := rng.random() < 0.6:
         world[node].power_cut()
     else:
         world.network.isolate(lambda name: name == node, tuple(world.machines))
     for word, _ in story.words:
-        world.run(dice.choice((0, 1, 3, 10)) * SEC)
+        world.run(rng.choice((0, 1, 3, 10)) * SEC)
         assert synodctl(world, "a", word).status == 0
     if is_off:
         world[node].power_on()

@@ -12,22 +12,22 @@ from functools import partial
 import pytest
 
 from synod.base.ids import Epoch, NodeName
-from synod.engine.protocol.effects import Effect, FeedFuse, Send
+from synod.engine.protocol.effects import Effect, PingWatchdog, Send
 from synod.engine.protocol.events import Event
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.engine.units.exclusive_state import inherited
-from synod.model.commands import Desired, Ending, Release
-from synod.model.saved_state import Memo
+from synod.model.commands import Desired, Release, StopReason
+from synod.model.saved_state import SavedState
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
 
-def pair(key: str = "requires", *, everywhere: str = "", is_up: bool = True) -> World:
-    """Return a cluster in which web needs db; ``everywhere`` names the one that has Instances=all."""
+def pair(key: str = "requires", *, per_node: str = "", is_up: bool = True) -> World:
+    """Return a cluster in which web needs db; ``per_node`` names the one that has Instances=all."""
     specs = on("db", "a", "b", prefer="b:100"), on("web", "c", **{key: "db", "after": "db"})
-    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     world.run(3 * SEC)
     if is_up:
         systemctl(world, "c", "start", "web")
@@ -55,9 +55,9 @@ def after_a_failure() -> World:
     return world
 
 
-def after_a_stop(everywhere: str = "") -> World:
+def after_a_stop(per_node: str = "") -> World:
     """Return a cluster in which web waits for db to come back."""
-    world = pair(everywhere=everywhere)
+    world = pair(per_node=per_node)
     systemctl(world, "b", "stop", "db")
     world.run(SEC)
     return world
@@ -107,7 +107,7 @@ def kill_after(world: World, last: int, patch: pytest.MonkeyPatch, nodes: str) -
 
     def counted(machine: Machine, event: Event) -> tuple[Effect, ...]:
         effects = step(machine, event)
-        if machine.name in nodes and not all(isinstance(effect, Send | FeedFuse) for effect in effects):
+        if machine.name in nodes and not all(isinstance(effect, Send | PingWatchdog) for effect in effects):
             taken.append(event)
             if len(taken) == last:
                 world.clock.after(0, machine.kill_agent)
@@ -175,19 +175,19 @@ CASES = {
     ),
     "power loss": Case(pair, lambda w: w["b"].power_cut(), (("a", "c"),)),
     "start of what runs everywhere": Case(
-        partial(pair, everywhere="db", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
+        partial(pair, per_node="db", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
         (("ab", "c"),),
     ),
     "stop of what runs everywhere": Case(
-        partial(pair, everywhere="db"),
+        partial(pair, per_node="db"),
         lambda w: w.synodctl("c", StopUnits(unit=u("db"), is_waiting=False)), (("", ""), ("ab", "c")),
         (2, 1),
     ),
     "restart below what runs everywhere": Case(
-        partial(pair, everywhere="web"), lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)
+        partial(pair, per_node="web"), lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)
     ),
     "start of what runs everywhere, on one node": Case(
-        partial(pair, everywhere="web", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
+        partial(pair, per_node="web", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
         (("b", "c"),), (1, 1),
     ),
     "command": Case(
@@ -245,7 +245,9 @@ def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -
     assert where(world, "db") == "a"
 
 
-def test_a_start_that_waits_for_a_rival_to_go_outlives_its_agent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_start_that_waits_for_a_conflicting_unit_to_go_outlives_its_agent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     world = running(on("db", "b"), on("web", "c", instances=None, conflicts="db"), names="db")
     behave(world, "db", stop_usec=SEC)
     kill_after(world, 1, monkeypatch, "c")
@@ -262,7 +264,7 @@ def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
     assert start.status == 1
 
 
-def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_wish() -> None:
+def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_request() -> None:
     """Seed 2955."""
     world = impatient(2 * SEC, start_usec=4 * SEC)
     start = world.systemctl("c", "start", u("web"))
@@ -275,7 +277,7 @@ def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_wi
     assert where(world, "web") == "c"
 
 
-def test_a_start_long_after_one_that_had_lost_its_agent_is_a_wish_of_its_own() -> None:
+def test_a_start_long_after_one_that_had_lost_its_agent_is_a_request_of_its_own() -> None:
     world = with_slow_db()
     world.systemctl("c", "start", u("web"))
     world.run(500 * MSEC)
@@ -304,7 +306,7 @@ def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment()
 
 
 @pytest.mark.parametrize("msec", range(0, 300, 20))
-def test_a_new_agent_does_not_take_somebody_s_stop_for_its_own_wish_and_call_it_off(msec: int) -> None:
+def test_a_new_agent_does_not_take_somebody_s_stop_for_its_own_request_and_call_it_off(msec: int) -> None:
     """Seed 89363: the start is cancelled before its gate asks again."""
     world = running(on("db", "b"), on("web", "c", instances=None, requires="db", after="db"), names="")
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
@@ -386,7 +388,7 @@ def without_agent_in_a_start() -> World:
     return world
 
 
-def test_a_start_that_is_called_off_without_an_agent_takes_back_no_later_wish() -> None:
+def test_a_start_that_is_called_off_without_an_agent_takes_back_no_later_request() -> None:
     world = without_agent_in_a_start()
     systemctl(world, "c", "stop", "web")
     synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=False))
@@ -397,7 +399,7 @@ def test_a_start_that_is_called_off_without_an_agent_takes_back_no_later_wish() 
     assert where(world, "web") == "c"
 
 
-def test_a_start_that_a_shutdown_cancels_without_an_agent_stays_a_wish() -> None:
+def test_a_start_that_a_shutdown_cancels_without_an_agent_stays_a_request() -> None:
     world = without_agent_in_a_start()
     world["c"].shut_down(is_reboot=True)
     world.run(100 * MSEC)
@@ -419,12 +421,12 @@ def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:
     assert where(world, "web") == ""
 
 
-def test_a_memo_from_another_node_gives_back_no_grant() -> None:
+def test_a_saved_state_from_another_node_gives_back_no_grant() -> None:
     """Two instances may have one epoch."""
-    ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=Ending.FAILED)
-    memos = {u("db"): Memo(ending=ending)}
-    assert inherited(NodeName("a"), {}, memos)[u("db")].ending == ending
-    assert inherited(NodeName("b"), {}, memos) == {}
+    ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=StopReason.FAILED)
+    saved_states = {u("db"): SavedState(ending=ending)}
+    assert inherited(NodeName("a"), {}, saved_states)[u("db")].ending == ending
+    assert inherited(NodeName("b"), {}, saved_states) == {}
 
 
 def test_a_command_that_was_done_while_no_agent_looked_is_not_done_again() -> None:
@@ -460,7 +462,7 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(k
 
 
 def test_what_is_bound_goes_down_late_if_its_node_was_cut_off() -> None:
-    world = pair("binds_to", everywhere="web")
+    world = pair("binds_to", per_node="web")
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
     world.run(SEC)
     world["b"].services.crash(u("db"))
@@ -511,7 +513,7 @@ def test_what_is_part_of_two_instances_runs_on_while_one_has_no_agent_and_the_ot
 
 
 def test_a_start_of_what_runs_on_all_other_nodes_reaches_one_without_an_agent() -> None:
-    world = pair(everywhere="db")
+    world = pair(per_node="db")
     systemctl(world, "a", "stop", "db")
     with without_agent(world, "a"):
         assert synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True)).status == 0
@@ -543,7 +545,7 @@ def test_what_was_stopped_while_there_was_no_agent_is_not_started_by_the_next() 
 @pytest.mark.parametrize("verb", ["start", "stop"])
 def test_a_word_on_what_runs_everywhere_is_not_carried_out_by_two_agents(verb: str) -> None:
     """What an administrator has done to one instance since then stands."""
-    world = pair(everywhere="db")
+    world = pair(per_node="db")
     if verb == "start":
         synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True))
     systemctl(world, "a", verb, "db")
@@ -570,5 +572,5 @@ def test_a_start_that_finds_no_lease_under_a_new_agent_is_made_again(msec: int) 
     assert where(world, "db") == "a"
 
 
-def test_an_open_gate_without_a_grant_asks_no_fuse_of_the_next_agent() -> None:
+def test_an_open_gate_without_a_grant_asks_no_watchdog_of_the_next_agent() -> None:
     assert list(inherited(NodeName("a"), {u("db"): Epoch(7), u("web"): Epoch(0)}, {})) == [u("db")]

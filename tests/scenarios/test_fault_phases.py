@@ -13,12 +13,12 @@ from faults_phases.cells import (
     LOSS_SEC,
     NODES,
     OTHER,
-    PATIENCE_SEC,
     PHASES,
     RETURNING,
     START_SEC,
     STOP_SEC,
     STOPPING,
+    TIMEOUT_SEC,
     WEB,
     Fault,
     Phase,
@@ -129,7 +129,7 @@ class Theatre:
         struck = world.clock.now
         self.strike()
         typed |= self.type(LATE)
-        world.run((PATIENCE_SEC + STOP_SEC + 1) * SEC)
+        world.run((TIMEOUT_SEC + STOP_SEC + 1) * SEC)
         answers = {phase: tuple(_answer(call, struck) for call in typed[phase]) for phase in PHASES}
         meanwhile = self.running()
         world.network.heal_all()

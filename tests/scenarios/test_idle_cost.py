@@ -8,8 +8,8 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
-from synod.engine.context.view import Desk
-from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.context.view import NodeView
+from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.lease import RENEW_USEC, Lease, LeaseTiming
 from synod.engine.node import Node
 from synod.engine.protocol import events
@@ -19,7 +19,7 @@ from synod.engine.protocol.requests import Drain
 from synod.log.protocol.messages import AppendEntries
 from synod.model.commands import NodeState
 from synod.model.rows import NodeRow
-from synod.sim.fuzz import make_storm, play
+from synod.sim.fuzz import make_fuzz_run, play
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 from tests.scenarios.helpers import DB, MSEC, SEC, cluster, node_of, on, synodctl, systemctl
@@ -61,7 +61,9 @@ def test_the_leader_looks_at_all_nodes_no_more_often_when_there_are_more(nodes: 
     world.run(5 * SEC)
     with cProfile.Profile() as calls:
         world.run(SECONDS * SEC)
-    (count,) = [one.callcount for one in calls.getstats() if one.code is Vigil._judge.__code__]
+    (count,) = [
+        one.callcount for one in calls.getstats() if one.code is FailureDetector._start_check.__code__
+    ]
     assert count / (len(nodes) - 1) / SECONDS == pytest.approx(4, abs=0.5), "twice for each renewal"
 
 
@@ -72,7 +74,9 @@ def spared(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
 
     def step(node: Node, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         effects = inner(node, event, now)
-        is_judging = node._parts.clients.deadline is not None  # who waits is looked at by the clock
+        is_judging = (
+            node._components.start_requests.deadline is not None
+        )  # who waits is looked at by the clock
         if events.is_for_the_log(event) and not is_judging:
             seen.append(event)
             assert inner(node, events.ClientGone(client=0), now) == (), event
@@ -84,7 +88,7 @@ def spared(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_a_step_that_ends_with_the_log_leaves_nothing_undone(seed: int, spared: list[events.Event]) -> None:
-    play(make_storm(seed))
+    play(make_fuzz_run(seed))
     assert len(spared) > 100
 
 
@@ -112,7 +116,7 @@ def test_no_lease_gets_older_by_waiting_for_the_others() -> None:
     world.run(SEC)
     for _ in range(5000):
         world.run(MSEC)
-        ages = [node_of(world, name).lease.age_at(node_of(world, name).desk.now) for name in "abc"]
+        ages = [node_of(world, name).lease.age_at(node_of(world, name).view.now) for name in "abc"]
         assert all(age is not None and age < RENEW_USEC + 30 * MSEC for age in ages)
 
 
@@ -135,12 +139,12 @@ def test_a_start_does_not_wait_for_the_leases_of_others() -> None:
 @pytest.mark.parametrize("own", [NodeState.ONLINE, NodeState.LOST])
 @pytest.mark.parametrize("can_wait", [True, False])
 def test_a_request_waits_for_the_leaders_own_and_no_longer(own: NodeState, *, can_wait: bool) -> None:
-    desk, asked = Desk(me="a", boot="1", agent=1, is_booting=False), list[int]()
+    view, asked = NodeView(me="a", boot="1", agent=1, is_booting=False), list[int]()
     for name, state in (("a", own), ("b", NodeState.ONLINE)):
-        desk.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
-    lease = Lease(desk, LeaseTiming(), asked.append)
+        view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
+    lease = Lease(view, LeaseTiming(), asked.append)
     lease.begin()
-    lease.lead("a", is_leading=True, confirmed_at=desk.now)
+    lease.lead("a", is_leading=True, confirmed_at=view.now)
     lease.hear_request("b", LeaseRequest(nonce=1, can_wait=can_wait))
     assert len(asked) == (not can_wait)
     lease.tick()

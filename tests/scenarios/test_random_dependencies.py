@@ -27,7 +27,7 @@ class Troubled(Mixture):
 
     def _type(self, command: str, name: str) -> None:
         kind, node = self._pick(("", "", "kill", "kill", "reset", "reload", "freeze")), self._pick("abc")
-        delay = self.dice.below((1, 15, 60, 150)[self.dice.below(4)]) * MSEC
+        delay = self.rng.below((1, 15, 60, 150)[self.rng.below(4)]) * MSEC
         if kind and (kind, node, command.split()[0]) != ("kill", "a", "synodctl"):  # that would hang up
             self.typed.append(f"[{kind} {node} after {delay // MSEC} ms]")
             self.world.clock.after(delay, partial(self._befall, kind, node))
@@ -51,7 +51,7 @@ class Moving(Mixture):
     """Exclusive units may run anywhere. What ran before a move runs after it, and nothing else restarts."""
 
     def _nodes(self, name: str) -> str:
-        return self.homes[name] if name in self.everywhere else "abc"
+        return self.homes[name] if name in self.per_node else "abc"
 
     def draw(self) -> tuple[str, str]:
         commands = ("start", "start", "start", "stop", "restart", "synodctl restart", "crash", *CHANGES)
@@ -63,15 +63,15 @@ class Moving(Mixture):
             super().do("synodctl stop" if command == "stop" else "start", name)  # its place is not known
         elif command not in CHANGES:
             super().do(command, name)
-        elif name in self.up() and name not in self.everywhere:
+        elif name in self.up() and name not in self.per_node:
             self._change(command, name)
 
     def _change(self, command: str, name: str) -> None:
         up, before, home = self.up(), self.runs(), self.homes[name]
         here = {name} if command == "move" else {unit for unit in up if self.homes[unit] == home}
-        if command != "drain" and not here.isdisjoint(self.everywhere):
+        if command != "drain" and not here.isdisjoint(self.per_node):
             return  # whether an instance comes back after a boot hangs on how it was started
-        falling = self.above(here - set(self.everywhere), up)
+        falling = self.above(here - set(self.per_node), up)
         is_stranded = not self.below(falling, NEEDS, but=up - falling) <= up
         if is_stranded and command != "move":
             return
@@ -109,7 +109,7 @@ class Contested(Mixture):
 
     keys = (*KEYS, "conflicts", "conflicts", "upholds", "upholds")
 
-    def rivals(self, units: set[str]) -> set[str]:
+    def conflicts(self, units: set[str]) -> set[str]:
         pairs = [(edge.unit, edge.other) for edge in self.edges if edge.key == "conflicts"]
         return {one for pair in pairs for unit, one in (pair, pair[::-1]) if unit in units}
 
@@ -119,25 +119,25 @@ class Contested(Mixture):
     def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
         """Also where a unit is at odds with itself, and the stop that Upholds= cancels at once."""
         groups = (self.below([unit], (*PULLS, *STOPS)) for unit in UNITS)
-        is_futile = command == "synodctl stop" and name in self.everywhere and name in self.upheld(up)
-        is_absurd = any(self.rivals(group) & group for group in groups)
+        is_futile = command == "synodctl stop" and name in self.per_node and name in self.upheld(up)
+        is_absurd = any(self.conflicts(group) & group for group in groups)
         return is_futile or is_absurd or super()._is_left_out(command, name, up)
 
     def _check(self, verb: str, name: str, up: set[str], started: dict[str, int]) -> None:
         ended, now = self._ended(verb, name, up), self.up()
         jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
         due = self.below(jobs, PULLS, but=up - jobs)
-        ousted = up & self.above(self.rivals(due) & up, up)
-        may_go = ended | (up & self.above(self.rivals(self.below(jobs | self.waiting, PULLS)), up))
-        self.waiting = (self.waiting | ended | (up - now)) - self.rivals(due)
+        ousted = up & self.above(self.conflicts(due) & up, up)
+        may_go = ended | (up & self.above(self.conflicts(self.below(jobs | self.waiting, PULLS)), up))
+        self.waiting = (self.waiting | ended | (up - now)) - self.conflicts(due)
         self.waiting -= {name} if verb != "kill-agent" else set()
         upheld = self.upheld(now | self.waiting)  # what is to come back upholds already
         may_come = self.below(self.waiting | due | upheld, PULLS) if due or upheld else set()
         assert (up - may_go) | due <= now <= (up - ended - ousted) | may_come, f"{self}: up are {now}"
-        assert not self.rivals(now) & now, f"{self}: up are {now}"
+        assert not self.conflicts(now) & now, f"{self}: up are {now}"
         assert started.items() <= dict.fromkeys(now - (up - may_go), 1).items(), f"{self}: started {started}"
-        if verb == "stop" and name in up & self.upheld(now - set(self.everywhere)):
-            is_able = not self.rivals(self.below([name], PULLS)) and self.below([name], NEEDS) <= up
+        if verb == "stop" and name in up & self.upheld(now - set(self.per_node)):
+            is_able = not self.conflicts(self.below([name], PULLS)) and self.below([name], NEEDS) <= up
             assert name in now or not is_able, f"{self}: {name} is not upheld"
         self.waiting -= now
 
@@ -167,5 +167,5 @@ def test_a_move_restarts_what_goes_along_and_leaves_nothing_down(seed: int) -> N
 
 
 @pytest.mark.parametrize("seed", [*range(12), 16, 28, 39])
-def test_a_start_stops_rivals_and_only_what_is_upheld_comes_back(seed: int) -> None:
+def test_a_start_stops_conflicting_units_and_only_what_is_upheld_comes_back(seed: int) -> None:
     play(Contested(seed, LAYOUTS[seed % len(LAYOUTS)]))

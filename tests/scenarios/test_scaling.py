@@ -5,10 +5,10 @@ import cProfile
 from collections import Counter
 
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.units.reporter import Reporter
 from synod.model.spec_index import PIECE_UNITS
-from synod.planner.units.placer import Board
+from synod.planner.units.placer import Placer
 from synod.planner.units.plan import decide
 from tests.scenarios.helpers import SEC, behave, cluster, node_of, on, spec, systemctl, u
 
@@ -44,14 +44,14 @@ def stop_many(width: int) -> Counter[object]:
 
 
 def test_a_barrier_costs_no_more_when_many_wait() -> None:
-    few, many = (stop_many(width)[Barriers._audience.__code__] / width for width in (10, 40))
+    few, many = (stop_many(width)[StopBarriers._audience.__code__] / width for width in (10, 40))
     assert many < 1.2 * few
 
 
 def test_a_stop_does_not_have_the_planner_look_at_all_that_runs() -> None:
     calls = stop_many(5)
     assert calls[decide.__code__] > 0
-    assert calls[Board.__init__.__code__] == 0
+    assert calls[Placer.__init__.__code__] == 0
 
 
 def compared_for_a_stop(width: int) -> int:

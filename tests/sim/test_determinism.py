@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from synod.sim.fuzz import make_storm, play
+from synod.sim.fuzz import make_fuzz_run, play
 
 SEED = 7
 
@@ -29,17 +29,17 @@ def trace_of(hash_seed: str) -> str:
 
 
 def test_a_seed_gives_the_same_run_again() -> None:
-    first, second = play(make_storm(SEED)), play(make_storm(SEED))
+    first, second = play(make_fuzz_run(SEED)), play(make_fuzz_run(SEED))
     assert first.trace == second.trace
     assert first.steps == second.steps > 500
 
 
 def test_the_hash_seed_of_the_interpreter_changes_nothing() -> None:
-    assert trace_of("1") == trace_of("4242") == play(make_storm(SEED)).trace
+    assert trace_of("1") == trace_of("4242") == play(make_fuzz_run(SEED)).trace
 
 
 def test_another_seed_is_another_run() -> None:
-    assert play(make_storm(SEED)).trace != play(make_storm(SEED + 1)).trace
+    assert play(make_fuzz_run(SEED)).trace != play(make_fuzz_run(SEED + 1)).trace
 
 
 def test_a_wrong_call_is_a_usage_error() -> None:

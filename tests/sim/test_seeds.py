@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from synod.sim.fuzz import make_storm, play
+from synod.sim.fuzz import make_fuzz_run, play
 
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 FIRST = int(os.environ.get("SYNOD_FIRST_SEED", "0"))
@@ -15,14 +15,14 @@ PER_TEST = 20
 @pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, PER_TEST))
 def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(first: int) -> None:
     for seed in range(first, min(first + PER_TEST, FIRST + SEEDS)):
-        play(make_storm(seed))
+        play(make_fuzz_run(seed))
 
 
 def test_the_schedules_do_something() -> None:
-    storms = [make_storm(seed) for seed in range(0, 300, 10)]
-    deeds = {deed.name for storm in storms for deed in storm.deeds}
-    assert len(deeds) >= 18
-    worlds = [play(storm) for storm in storms[:8]]
+    fuzz_runs = [make_fuzz_run(seed) for seed in range(0, 300, 10)]
+    faults = {fault.name for fuzz_run in fuzz_runs for fault in fuzz_run.faults}
+    assert len(faults) >= 18
+    worlds = [play(fuzz_run) for fuzz_run in fuzz_runs[:8]]
     commands = [call for world in worlds for call in world.calls]
     assert sum(call.status == 0 for call in commands) > len(commands) // 3
     assert any(call.status not in (0, None) for call in commands)
@@ -31,4 +31,4 @@ def test_the_schedules_do_something() -> None:
 
 @pytest.mark.parametrize("seed", [1147, 2270, 2720, 36832])
 def test_schedules_that_once_broke_something(seed: int) -> None:
-    play(make_storm(seed))
+    play(make_fuzz_run(seed))

@@ -77,7 +77,7 @@ def test_an_undecided_seed_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_defect_is_told_with_its_seed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tool, "play", lambda storm: {}[storm.world.seed])
+    monkeypatch.setattr(tool, "play", lambda fuzz_run: {}[fuzz_run.world.seed])
     played = play_chunk(range(3, 5))
     assert (played.seeds, played.failed) == (1, 3)
     assert "KeyError: 3" in played.why
@@ -87,7 +87,7 @@ def test_what_fails_when_compiled_is_judged_in_python(monkeypatch: pytest.Monkey
     held, failed = Played(2, 90), Played(1, 90, 3, "I1 copies: two of them")
     assert judge(held) == held
     assert judge(failed).why.startswith("I1 copies: two of them\nIt fails only when compiled")
-    monkeypatch.setattr(tool, "play", lambda storm: {}[storm.world.seed])
+    monkeypatch.setattr(tool, "play", lambda fuzz_run: {}[fuzz_run.world.seed])
     assert "KeyError: 3" in judge(failed).why
 
 

@@ -48,7 +48,9 @@ class Ours(Rig):
         fence.install(self.lab)
         for node in NODES:
             self.run(node, "systemctl", "restart", "synod.service")
-        self.wait(lambda: not any(map(self._has_fuse, NODES)), "each node can be fenced", timeout=_KNOWN_SEC)
+        self.wait(
+            lambda: not any(map(self._has_watchdog, NODES)), "each node can be fenced", timeout=_KNOWN_SEC
+        )
 
     def is_whole(self) -> bool:
         """Return whether every node sees every node online, and no row is in motion."""
@@ -58,7 +60,7 @@ class Ours(Rig):
         """Return the leader of the log."""
         return str(self._ask(NODES[0], "status").get("leader") or "")
 
-    def _has_fuse(self, node: str) -> bool:
+    def _has_watchdog(self, node: str) -> bool:
         return self.succeeds(node, "systemctl", "is-active", "--quiet", "synod-fuse.service")
 
     def _is_whole_to(self, node: str) -> bool:

@@ -15,7 +15,7 @@ import uvloop
 from bench_log import orders
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
-from synod.log.runtime.embedded import Peer, RaftPerformer, open_log
+from synod.log.runtime.embedded import Peer, RaftExecutor, open_log
 from synod.log.runtime.writer import create_log
 from synod.log.wal.frames import Identity
 from synod.net.authority import fingerprint
@@ -32,10 +32,10 @@ async def main(disk: Path, addresses: dict[NodeName, str]) -> None:
     me = identity.node
     if not (disk / "log").exists():
         create_log(disk / "log", Identity(cluster=CLUSTER, node=me))
-    performer = RaftPerformer(disk / "log", CLUSTER, identity, PeerAddress(host=addresses[me], port=PORT))
-    log = open_log(performer, tuple(addresses))
+    executor = RaftExecutor(disk / "log", CLUSTER, identity, PeerAddress(host=addresses[me], port=PORT))
+    log = open_log(executor, tuple(addresses))
     log.start()
-    performer.set_peers({
+    executor.set_peers({
         name: Peer(address=PeerAddress(host=address, port=PORT),
                    fingerprint=fingerprint((disk.parent / name / "certificate.pem").read_bytes()))
         for name, address in addresses.items() if name != me

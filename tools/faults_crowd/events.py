@@ -67,7 +67,7 @@ def play(stage: Stage, event: Event) -> tuple[float, list[str]]:
 
     try:
         event.deed()
-        wait_until(is_over, timeout=stage.patience_sec, poll=0.5)
+        wait_until(is_over, timeout=stage.timeout_sec, poll=0.5)
         stage.probe([node for node in nodes if node != event.emptied])
     except (SynodError, OSError) as error:
         wrong.append(str(error))

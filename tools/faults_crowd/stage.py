@@ -24,7 +24,7 @@ class Stage:
 
     def __init__(self, lab: Lab, count: int, load: int = 0) -> None:
         self.lab = lab
-        self.patience_sec = LIMIT_SEC * (1 + load / len(NODES))
+        self.timeout_sec = LIMIT_SEC * (1 + load / len(NODES))
         """Until an event counts as stuck: each busy loop takes as much of the processors as a PID 1."""
         self.units = [f"crowd{number}.service" for number in range(count)]
         self.heads = self.units[::GROUP]

@@ -52,8 +52,8 @@ def main() -> int:
             with stage(ENGINES[engine]) as members:
                 recorder = Recorder(members, options.output)
                 kinds = [kind for kind in KINDS if kind.name in wanted]
-                for kind, dice in drawn(options.seed, options.runs, kinds):
-                    runs.append(recorder.record(kind, dice))
+                for kind, rng in drawn(options.seed, options.runs, kinds):
+                    runs.append(recorder.record(kind, rng))
                     _tell(runs[-1])
     except SynodError as error:
         print(f"faults-log: {error}", file=sys.stderr)

@@ -27,7 +27,7 @@ WRITERS: Final = 2
 """On each node, each with one call at a time. One more only reads: it goes on where no write does."""
 _PAUSE_SEC: Final = 0.08
 """At the most, between two calls: the faults are tested, not the speed."""
-_PATIENCE: Final = Usec(700 * USEC_PER_MSEC)
+_TIMEOUT_SEC: Final = Usec(700 * USEC_PER_MSEC)
 _TRIES: Final = 8
 _SNAPSHOT_ENTRIES: Final = 150
 _READ: Final = ("read",)
@@ -107,11 +107,11 @@ class Clients:
     # The copy is complete when the log has answered: who follows it was woken before.
 
     async def _read(self, key: str) -> Value:
-        await self._log.barrier(patience=_PATIENCE)
+        await self._log.barrier(timeout_usec=_TIMEOUT_SEC)
         return self._copy.registers.values.get(key)
 
     async def _write(self, req: ReqId, payload: bytes) -> Value:
-        await self._log.append(payload, req=req, patience=_PATIENCE)
+        await self._log.append(payload, req=req, timeout_usec=_TIMEOUT_SEC)
         return self._copy.registers.answers[req]
 
 

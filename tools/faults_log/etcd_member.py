@@ -10,7 +10,7 @@ from pathlib import Path
 from bench_log import etcd_proposer
 from faults_log.member import Addresses, main
 from synod.log.runtime.driver import Driver
-from synod.log.runtime.etcd import EtcdPerformer, open_log
+from synod.log.runtime.etcd import EtcdExecutor, open_log
 from synod.log.runtime.etcd_gateway import Endpoint
 from synod.net.keys import TlsIdentity
 
@@ -21,8 +21,8 @@ def through_etcd(place: Path, identity: TlsIdentity, addresses: Addresses) -> Dr
     """Open the log in etcd."""
     near = sorted(addresses, key=lambda name: name != identity.node)
     endpoints = [Endpoint(addresses[name], etcd_proposer.PORT) for name in near]
-    performer = EtcdPerformer(endpoints, etcd_proposer.context(place / "tls"))
-    return open_log(performer, identity.node, _PREFIX, is_new=True)
+    executor = EtcdExecutor(endpoints, etcd_proposer.context(place / "tls"))
+    return open_log(executor, identity.node, _PREFIX, is_new=True)
 
 
 async def role(log: Driver, place: Path, address: str) -> str:

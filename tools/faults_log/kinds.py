@@ -38,59 +38,59 @@ def others(node: str) -> list[str]:
     return [name for name in NODES if name != node]
 
 
-def kill(stage: Stage, node: str, dice: random.Random) -> None:
+def kill(stage: Stage, node: str, rng: random.Random) -> None:
     """Kill the member with SIGKILL."""
     stage.kill(node)
-    time.sleep(dice.uniform(*_SHORT_SEC))
+    time.sleep(rng.uniform(*_SHORT_SEC))
 
 
-def freeze(stage: Stage, node: str, dice: random.Random) -> None:
+def freeze(stage: Stage, node: str, rng: random.Random) -> None:
     """Stop the member with SIGSTOP, for longer than an election."""
     stage.freeze(node)
-    time.sleep(dice.uniform(*_LONG_SEC))
+    time.sleep(rng.uniform(*_LONG_SEC))
 
 
-def cut_power(stage: Stage, node: str, dice: random.Random) -> None:
+def cut_power(stage: Stage, node: str, rng: random.Random) -> None:
     """Cut the node's power."""
     stage.cut_power([node])
-    time.sleep(dice.uniform(*_SHORT_SEC))
+    time.sleep(rng.uniform(*_SHORT_SEC))
 
 
-def cut_all_power(stage: Stage, node: str, dice: random.Random) -> None:
+def cut_all_power(stage: Stage, node: str, rng: random.Random) -> None:
     """Cut the power of all nodes at once, the given one first."""
-    del dice
+    del rng
     stage.cut_power([node, *others(node)])
 
 
-def cut_one_link(stage: Stage, node: str, dice: random.Random) -> None:
+def cut_one_link(stage: Stage, node: str, rng: random.Random) -> None:
     """Cut the node from one other."""
-    other = dice.choice(others(node))
+    other = rng.choice(others(node))
     stage.site.cut((node, other), (other, node))
-    time.sleep(dice.uniform(*_LONG_SEC))
+    time.sleep(rng.uniform(*_LONG_SEC))
 
 
-def cut_all_links(stage: Stage, node: str, dice: random.Random) -> None:
+def cut_all_links(stage: Stage, node: str, rng: random.Random) -> None:
     """Cut the node from both others."""
     stage.site.cut(*((node, other) for other in others(node)), *((other, node) for other in others(node)))
-    time.sleep(dice.uniform(*_LONG_SEC))
+    time.sleep(rng.uniform(*_LONG_SEC))
 
 
-def cut_what_it_says(stage: Stage, node: str, dice: random.Random) -> None:
+def cut_what_it_says(stage: Stage, node: str, rng: random.Random) -> None:
     """Let nobody hear the node, which hears everybody."""
     stage.site.cut(*((node, other) for other in others(node)))
-    time.sleep(dice.uniform(*_LONG_SEC))
+    time.sleep(rng.uniform(*_LONG_SEC))
 
 
-def cut_what_it_hears(stage: Stage, node: str, dice: random.Random) -> None:
+def cut_what_it_hears(stage: Stage, node: str, rng: random.Random) -> None:
     """Let the node hear nobody, while everybody hears it."""
     stage.site.cut(*((other, node) for other in others(node)))
-    time.sleep(dice.uniform(*_LONG_SEC))
+    time.sleep(rng.uniform(*_LONG_SEC))
 
 
-def fill(stage: Stage, node: str, dice: random.Random) -> None:
+def fill(stage: Stage, node: str, rng: random.Random) -> None:
     """Fill the node's disk."""
     stage.fill(node)
-    time.sleep(dice.uniform(*_SHORT_SEC))
+    time.sleep(rng.uniform(*_SHORT_SEC))
 
 
 _DEEDS: Final[tuple[tuple[str, str, Act], ...]] = (

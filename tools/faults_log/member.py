@@ -17,7 +17,7 @@ from faults_log.histories import Pen
 from synod.base.errors import NotQuorateError
 from synod.base.ids import NodeName
 from synod.log.runtime.driver import Driver
-from synod.log.runtime.embedded import Peer, RaftPerformer, open_log
+from synod.log.runtime.embedded import Peer, RaftExecutor, open_log
 from synod.log.runtime.writer import create_log
 from synod.log.wal.frames import Identity
 from synod.log.wal.wal import FILE
@@ -38,18 +38,18 @@ Asked = Callable[[Driver, Path, str], Awaitable[str]]
 
 
 def embedded(place: Path, identity: TlsIdentity, addresses: Addresses,
-             make: type[RaftPerformer] = RaftPerformer) -> Driver:
+             make: type[RaftExecutor] = RaftExecutor) -> Driver:
     """Open the embedded log on the node's disk."""
     me, directory = identity.node, place / "disk/log"
     if not (directory / FILE).exists():
         create_log(directory, Identity(cluster=CLUSTER, node=me))
-    performer = make(directory, CLUSTER, identity, PeerAddress(host=addresses[me], port=PORT))
-    performer.set_peers({
+    executor = make(directory, CLUSTER, identity, PeerAddress(host=addresses[me], port=PORT))
+    executor.set_peers({
         name: Peer(address=PeerAddress(host=address, port=PORT),
                    fingerprint=fingerprint((place.parent / name / "certificate.pem").read_bytes()))
         for name, address in addresses.items() if name != me
     })
-    return open_log(performer, tuple(addresses))
+    return open_log(executor, tuple(addresses))
 
 
 async def leads(log: Driver, place: Path, address: str) -> str:

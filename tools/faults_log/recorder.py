@@ -19,10 +19,10 @@ _AFTER_SEC: Final = 0.5
 
 def drawn(seed: int, count: int, kinds: Sequence[Kind] = KINDS) -> Iterator[tuple[Kind, random.Random]]:
     """Yield what happens, each with its dice: every kind once in random order, then all again."""
-    dice, round_ = random.Random(seed), list[Kind]()
+    rng, round_ = random.Random(seed), list[Kind]()
     for number in range(count):
         if not round_:
-            round_ = dice.sample(kinds, len(kinds))
+            round_ = rng.sample(kinds, len(kinds))
         yield round_.pop(), random.Random(f"{seed}.{number}")
 
 
@@ -35,15 +35,15 @@ class Recorder:
         self._output = output
         self.runs: list[Run] = []
 
-    def record(self, kind: Kind, dice: random.Random) -> Run:
+    def record(self, kind: Kind, rng: random.Random) -> Run:
         """Do one run."""
         stage, number = self._stage, len(self.runs) + 1
         leader = stage.leader()
-        node = leader if kind.leads else dice.choice(others(leader))
+        node = leader if kind.leads else rng.choice(others(leader))
         stage.begin(f"r{number}")
         time.sleep(_BEFORE_SEC)
         begin = now()
-        kind.act(stage, node, dice)
+        kind.act(stage, node, rng)
         stage.mend()
         time.sleep(_AFTER_SEC)
         operations, sums = stage.end()

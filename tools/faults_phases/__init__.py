@@ -16,8 +16,8 @@ after a restart of the controller nobody notices that the provider crashes, and 
     cluster/test_faults::test_all_agents_killed_at_once_touch_no_unit, stopping x kill-all
 after it a provider with StopWhenUnneeded= is stopped under what needs it
     running x kill-all, running x kill-leader
-so it is when the dependant is cut off
-    running x alone-dependant, running x cut-both
+so it is when the dependent is cut off
+    running x alone-dependent, running x cut-both
 a cold boot races with the agent
     cluster/test_life_cycle::test_all_nodes_go_down_and_come_up_at_once
 a boot without the provider's node never ends

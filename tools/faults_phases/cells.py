@@ -11,23 +11,23 @@ from dataclasses import dataclass
 from typing import Final
 
 PROVIDER: Final = "node1"
-DEPENDANT: Final = "node2"
+DEPENDENT: Final = "node2"
 OTHER: Final = "node3"
-NODES: Final = (PROVIDER, DEPENDANT, OTHER)
+NODES: Final = (PROVIDER, DEPENDENT, OTHER)
 
 DB: Final = "db"
 AID: Final = "aid"
 """What web only wants: nobody else needs it, and it stops when nobody does."""
 WEB: Final = "web"
 BOUND: Final = "bound"
-HOMES: Final = {DB: PROVIDER, AID: PROVIDER, WEB: DEPENDANT, BOUND: DEPENDANT}
+HOMES: Final = {DB: PROVIDER, AID: PROVIDER, WEB: DEPENDENT, BOUND: DEPENDENT}
 ALL: Final = tuple(HOMES)
 
 START_SEC: Final = 3
 """How long db takes to start."""
 STOP_SEC: Final = 2
-"""How long its dependants take to stop: begun after two seconds without a lease, in time before its end."""
-PATIENCE_SEC: Final = 15
+"""How long its dependents take to stop: begun after two seconds without a lease, in time before its end."""
+TIMEOUT_SEC: Final = 15
 """DependencyTimeoutSec= of all units."""
 TURN_SEC: Final = 5.0
 """What a step may take beyond its own time: an agent's restart or an election, on a busy machine."""
@@ -78,7 +78,7 @@ class Phase:
         return f"{self.name}-{role}.service"
 
 
-_START: Final = tuple(Command(node=node, verb="start", roles=(WEB, BOUND)) for node in (DEPENDANT, OTHER))
+_START: Final = tuple(Command(node=node, verb="start", roles=(WEB, BOUND)) for node in (DEPENDENT, OTHER))
 _RESTART: Final = (Command(node=PROVIDER, verb="restart", roles=(DB,)),)
 LATE: Final = Phase(name="late", text="a start comes right after the fault", is_up=False, commands=_START,
                     takes_sec=START_SEC)  # fmt: skip
@@ -103,7 +103,7 @@ def unit_files() -> dict[str, str]:
         for role, node in HOMES.items():
             files[names[role]] = (
                 f"[Unit]\nDescription={role} of the phase '{phase.name}'\nStartLimitIntervalSec=0\n"
-                f"[X-Synod]\nNodes={node}\nDependencyTimeoutSec={PATIENCE_SEC}\n{_KEYS[role].format(**names)}"
+                f"[X-Synod]\nNodes={node}\nDependencyTimeoutSec={TIMEOUT_SEC}\n{_KEYS[role].format(**names)}"
                 f"[Service]\nExecStart=/bin/sleep infinity\n{_TIMES[role]}"
             )
     return files
@@ -137,31 +137,31 @@ def _around(node: str) -> tuple[tuple[str, str], ...]:
     return tuple(way for other in others for way in ((node, other), (other, node)))
 
 
-_THERE: Final = (PROVIDER, DEPENDANT)
-_BACK: Final = (DEPENDANT, PROVIDER)
+_THERE: Final = (PROVIDER, DEPENDENT)
+_BACK: Final = (DEPENDENT, PROVIDER)
 FAULTS: Final = (
     Fault(name="kill-provider", text="kill -9 of the provider's agent", kills=(PROVIDER,)),
-    Fault(name="kill-dependant", text="kill -9 of the dependants' agent", kills=(DEPENDANT,)),
+    Fault(name="kill-dependant", text="kill -9 of the dependants' agent", kills=(DEPENDENT,)),
     Fault(name="kill-leader", text="kill -9 of the leader", kills=(OTHER,)),
     Fault(name="kill-all", text="kill -9 of all agents", kills=NODES),
     Fault(name="power-provider", text="power loss of the provider's node", darkens=PROVIDER),
-    Fault(name="power-dependant", text="power loss of the dependants' node", darkens=DEPENDANT),
+    Fault(name="power-dependant", text="power loss of the dependants' node", darkens=DEPENDENT),
     Fault(name="power-leader", text="power loss of the leader's node", darkens=OTHER),
     Fault(name="cut-there", text="link cut from provider to dependants", cuts=(_THERE,)),
     Fault(name="cut-back", text="link cut from dependants to provider", cuts=(_BACK,)),
     Fault(name="cut-both", text="link cut both ways", cuts=(_THERE, _BACK)),
     Fault(name="alone-provider", text="provider's node cut off from all", cuts=_around(PROVIDER)),
-    Fault(name="alone-dependant", text="dependants' node cut off from all", cuts=_around(DEPENDANT)),
+    Fault(name="alone-dependant", text="dependants' node cut off from all", cuts=_around(DEPENDENT)),
     Fault(name="kill-provider-leads", text="kill -9 of the provider's agent, which leads",
           kills=(PROVIDER,), leader=PROVIDER),
     Fault(name="power-provider-leads", text="power loss of the provider's node, which leads",
           darkens=PROVIDER, leader=PROVIDER),
     Fault(name="power-dependant-leads", text="power loss of the dependants' node, which leads",
-          darkens=DEPENDANT, leader=DEPENDANT),
+          darkens=DEPENDENT, leader=DEPENDENT),
     Fault(name="cut-provider-leads", text="link cut both ways, the provider leads", cuts=(_THERE, _BACK),
           leader=PROVIDER),
     Fault(name="cut-dependant-leads", text="link cut both ways, the dependants lead", cuts=(_THERE, _BACK),
-          leader=DEPENDANT),
+          leader=DEPENDENT),
 )
 
 
@@ -176,10 +176,10 @@ class Expected:
     within_sec: float = TURN_SEC
     """How long the answers may take, beyond the commands' own time."""
     is_stop_ordered: bool = True
-    """Whether db may only go down after its dependants."""
+    """Whether db may only go down after its dependents."""
 
 
-_REFUSED_SEC: Final = PATIENCE_SEC + TURN_SEC
+_REFUSED_SEC: Final = TIMEOUT_SEC + TURN_SEC
 _EXPECTED: Final = {
     PROVIDER: {
         (LATE, WAITING): Expected(
@@ -198,7 +198,7 @@ _EXPECTED: Final = {
             runs=(), is_refused=None, is_stop_ordered=False,
             rule="a start that is over before the lease runs short has succeeded (safety.md 3.2)"),
     },
-    DEPENDANT: {
+    DEPENDENT: {
         (LATE, WAITING): Expected(
             runs=(DB, AID), is_refused=True, within_sec=_REFUSED_SEC,
             rule="DependencyTimeoutSec=: the start fails at the latest then, and the wish stays"),

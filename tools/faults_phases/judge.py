@@ -103,7 +103,7 @@ def _complaint(phase: Phase, fault: Fault, wanted: Expected, answer: Answer) -> 
 
 
 def disorder(steps: Iterable[Step], *, is_up: bool, is_stop_ordered: bool = True) -> list[str]:
-    """Say where a dependant began without its provider, or was there when that began to stop."""
+    """Say where a dependent began without its provider, or was there when that began to stop."""
     found = []
     states = dict.fromkeys((DB, WEB, BOUND), UP if is_up else DOWN)
     for step in sorted(steps):

@@ -10,12 +10,12 @@ import os
 import sys
 from typing import Final, NoReturn
 
-from synod.agent.api.handlers import Answers
+from synod.agent.api.handlers import Handlers
 from synod.agent.local.clock import boot_id
 from synod.agent.local.control_socket import Client, ControlServer, Json
 from synod.agent.local.jobs import JobRunner
-from synod.agent.local.unit_monitor import Reloads, Surroundings, host_name
-from synod.agent.member.degraded import Bystander
+from synod.agent.local.unit_monitor import Reloads, UnitMonitor, host_name
+from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.enrollment import (
     FOUNDER_NOTE,
     UNHEARD_NOTE,
@@ -41,7 +41,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC
 from synod.config.schema import Settings
 from synod.engine.protocol.events import BootOver, Event
-from synod.engine.protocol.requests import FoundCluster, KeepToken
+from synod.engine.protocol.requests import InitRequest, KeepToken
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
 from synod.host.notify import Notifier
@@ -83,7 +83,7 @@ class Daemon:
         self.files = MembershipFiles(paths)
         self._gate_files = GateFiles(paths)
         self._bus = Bus()
-        self._surroundings = Surroundings(
+        self._unit_monitor = UnitMonitor(
             self._bus,
             self._generated,
             self._gate_files,
@@ -93,8 +93,8 @@ class Daemon:
             Reloads(journal, lambda: self.member.node.lease.fused if self.member is not None else None),
         )
         self.member: RunningMember | None = None
-        self.bystander: Bystander | None = None
-        self._answers = Answers(self)
+        self.degraded_mode: DegradedMode | None = None
+        self._answers = Handlers(self)
         self.control = ControlServer(
             paths.agent_socket, self._answers.ask_waiter, self._answers.ask_method, self._answers.gone
         )
@@ -111,7 +111,7 @@ class Daemon:
     @property
     def jobs(self) -> JobRunner:
         """A look at PID 1."""
-        return self._surroundings.jobs
+        return self._unit_monitor.jobs
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -119,7 +119,7 @@ class Daemon:
         await self.control.start()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._bus.run(), name="bus")
-            tasks.create_task(self._surroundings.manager.run(), name="manager")
+            tasks.create_task(self._unit_monitor.manager.run(), name="manager")
             tasks.create_task(self._feed_watchdog(), name="watchdog")
             tasks.create_task(self._keep_leaving(), name="leaving")
             tasks.create_task(self._keep_up_with_log(), name="log")
@@ -129,12 +129,12 @@ class Daemon:
             except StorageError as error:
                 if self.member is not None:  # it votes already, and ends with this agent
                     raise
-                self.bystander = self._stand_by(error)
-                tasks.create_task(self.bystander.yield_lease(), name="bystander")
+                self.degraded_mode = self._stand_by(error)
+                tasks.create_task(self.degraded_mode.yield_lease(), name="bystander")
                 if not isinstance(error, LostError):
                     tasks.create_task(_end_later(error), name="end")
             self._has_begun.set()
-            tasks.create_task(self._surroundings.keep_read(), name="annotations")
+            tasks.create_task(self._unit_monitor.keep_read(), name="annotations")
 
     async def _begin(self) -> None:
         """Be a member again; raise LostError when what it has to remember is lost, or StorageError."""
@@ -149,16 +149,16 @@ class Daemon:
         except NotConfiguredError:
             raise LostError(f"the keys in '{self.files.keys}' are missing; {CURE}") from None
 
-    def _stand_by(self, error: StorageError) -> Bystander:
+    def _stand_by(self, error: StorageError) -> DegradedMode:
         """Take no part in the cluster, and say why."""
         reason = str(error)
         message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.STORAGE_FAILED
         self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
         self._notifier.ready(f"takes no part in its cluster: {reason}")
-        manager = self._surroundings.manager
-        bystander = Bystander(reason, self._gate_files, manager, self._surroundings.jobs)
-        self._surroundings.reread()
-        return bystander
+        manager = self._unit_monitor.manager
+        degraded_mode = DegradedMode(reason, self._gate_files, manager, self._unit_monitor.jobs)
+        self._unit_monitor.reread()
+        return degraded_mode
 
     @property
     def has_begun(self) -> bool:
@@ -171,11 +171,11 @@ class Daemon:
 
     async def know(self, unit: UnitName) -> None:
         """Read the annotation of a unit that PID 1 has not loaded yet."""
-        await self._surroundings.know(unit)
+        await self._unit_monitor.know(unit)
 
     async def daemon_reload(self) -> None:
         """Let PID 1 read all unit files anew; their annotations are read after it."""
-        await self._surroundings.manager.daemon_reload()
+        await self._unit_monitor.manager.daemon_reload()
 
     async def stop(self) -> None:
         """Stop listening and close what is open; units are not touched."""
@@ -186,7 +186,7 @@ class Daemon:
 
     def feed(self, event: Event) -> None:
         """Pass an event on to the node, if there is one."""
-        node = self.member or self.bystander
+        node = self.member or self.degraded_mode
         if node is not None:
             node.feed(event)
 
@@ -199,7 +199,7 @@ class Daemon:
             boot=boot_id(soft_reboots),
             is_booting=is_booting,
             gate_files=self._gate_files,
-            surroundings=self._surroundings,
+            unit_monitor=self._unit_monitor,
             journal=self._journal,
             clients=self._answers,
             left=self._has_left.set,
@@ -211,14 +211,14 @@ class Daemon:
         if not is_booting:
             self._gate_files.mark_booted()
             self.feed(BootOver())
-        self._surroundings.reread()
+        self._unit_monitor.reread()
 
     async def _look_around(self) -> tuple[int, bool]:
         """Ask PID 1 which incarnation of this node it is, and whether it is booting.
 
         Without an answer there is no membership: a wrong incarnation would void grants of units that run.
         """
-        manager = self._surroundings.manager
+        manager = self._unit_monitor.manager
         while True:
             await self._bus.wait_connected()
             try:
@@ -229,7 +229,7 @@ class Daemon:
 
     def reload(self) -> None:
         """Read the annotations anew; settings are read at the start only."""
-        self._surroundings.reread()
+        self._unit_monitor.reread()
 
     async def _feed_watchdog(self) -> None:
         interval = self._notifier.watchdog_usec
@@ -269,7 +269,7 @@ class Daemon:
             await self._start(membership, is_new=True)
             assert self.member is not None
             status, text = await self.member.ask(
-                FoundCluster(
+                InitRequest(
                     cluster=cluster,
                     cluster_id=membership.cluster_id,
                     address=membership.address,
@@ -283,7 +283,7 @@ class Daemon:
         except SynodError:
             await self._undo()
             raise
-        await self._surroundings.manager.daemon_reload()
+        await self._unit_monitor.manager.daemon_reload()
 
     async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
         """Become a member of somebody's cluster; the same again is harmless."""
@@ -302,7 +302,7 @@ class Daemon:
             except SynodError:
                 await self._undo()
                 raise
-            await self._surroundings.manager.daemon_reload()
+            await self._unit_monitor.manager.daemon_reload()
             has_log = await self.require_member().catch_up(CATCH_UP_SEC)
             note = note_of_join(membership, role) if has_log else UNHEARD_NOTE
             return {"cluster": membership.cluster, "already": False, "note": note}
@@ -338,7 +338,7 @@ class Daemon:
         self._has_left.set()
 
     async def _undo(self) -> None:
-        member, self.member, self.bystander = self.member, None, None
+        member, self.member, self.degraded_mode = self.member, None, None
         if member is not None:
             await member.stop()
         self.files.forget()
@@ -354,11 +354,11 @@ class Daemon:
 
     async def _keep_staying(self) -> None:
         """Come back to the cluster when a shutdown was cancelled, by a program that begins anew."""
-        await self._surroundings.called_off.wait()
+        await self._unit_monitor.called_off.wait()
         _logger.warning("The shutdown was called off: this node stays in the cluster.")
         # Its stop has asked this agent to say goodbye; were it not over, it would ask the next one as well.
         try:
-            await self._surroundings.manager.start_unit(DRAIN)
+            await self._unit_monitor.manager.start_unit(DRAIN)
         except SynodError as error:
             _logger.warning("Cannot start %s, which keeps the next shutdown in order: %s", DRAIN, error)
         await self._stop()
@@ -382,11 +382,11 @@ class Daemon:
                 self._gate_files.remove_grant(unit)
             for unit in self._gate_files.up_units():
                 self._gate_files.mark_down(unit)
-            self._gate_files.remove_memos()
+            self._gate_files.remove_saved_states()
             self._generated.forget()
             self._notifier.status("not a member of a cluster")
             try:
-                await self._surroundings.manager.daemon_reload()
+                await self._unit_monitor.manager.daemon_reload()
             except SynodError as error:
                 _logger.warning("Units are gated until the next daemon-reload, which failed: %s", error)
             for client in asked:

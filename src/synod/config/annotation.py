@@ -33,7 +33,7 @@ from synod.config.specifiers import Host, expand, split_name
 from synod.config.terms import parse_share, split_share, ticket_problem
 from synod.config.values import parse_boolean, words
 from synod.model.attributes import Preference
-from synod.model.placement import Company, Share, Spread, Use
+from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.spec import NAMES_MAX, UnitSpec
 
 SECTION: Final = "X-Synod"
@@ -219,14 +219,14 @@ class _Reader:
         for word in words(assignment.value):
             try:
                 term = parse(expand(word, self.unit, self.host))
-                problem = self.unit_problem(term.unit) if isinstance(term, Company) else ""
+                problem = self.unit_problem(term.unit) if isinstance(term, Affinity) else ""
             except ValueError as error:
                 problem = str(error)
             if problem:
                 self.complain_of_value(file, assignment, word, problem)
                 break  # what follows is most often the rest of it
             name = _about(term)
-            text = name if isinstance(term, Company) else str(term)
+            text = name if isinstance(term, Affinity) else str(term)
             mention = Mention(key=key, value=text, file=file, line=assignment.line)
             if self.is_of_others(mention):
                 terms[name], names[name] = term, mention
@@ -332,7 +332,7 @@ def _about(term: Term) -> str:
     """Return what a term is about, of which there is one."""
     if isinstance(term, Use | Spread):
         return term.attribute
-    if isinstance(term, Company):
+    if isinstance(term, Affinity):
         return term.unit
     return term.term if isinstance(term, Preference) else str(term)
 

@@ -28,7 +28,7 @@ from synod.config.terms import (
 )
 from synod.config.values import parse_timeout
 from synod.model.attributes import Condition, Preference
-from synod.model.placement import Company, Spread, Use
+from synod.model.placement import Affinity, Spread, Use
 
 LIST_KEYS: Final[dict[str, str]] = {
     "After": "after", "Before": "before", "Requires": "requires", "Wants": "wants", "BindsTo": "binds_to",
@@ -48,7 +48,7 @@ SHARE_KEYS: Final = ("After", "Requires", "Requisite", "BindsTo", "Wants", "Requ
 NODE_KEYS: Final = ("Nodes", "AvoidNodes")
 """Those that name nodes instead of units."""
 
-Term = Condition | Preference | Use | Spread | Company
+Term = Condition | Preference | Use | Spread | Affinity
 
 TERM_KEYS: Final[dict[str, tuple[str, Callable[[str], Term]]]] = {
     "Where": ("where", parse_condition), "Prefer": ("prefer", parse_preference),

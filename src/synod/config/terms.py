@@ -11,7 +11,7 @@ from typing import Final
 from synod.base.ids import UnitName, is_node_name, is_ticket_name
 from synod.config.values import parse_boolean, parse_timeout
 from synod.model.attributes import INFINITY, MEASURE, NAME, Condition, Operator, Preference
-from synod.model.placement import AMOUNT_MAX, MOST_MAX, Company, Share, Spread, Use
+from synod.model.placement import AMOUNT_MAX, MOST_MAX, Affinity, Share, Spread, Use
 from synod.model.spec import FAILURE_LIMIT_MAX, INSTANCES_MAX, Reaction
 
 _SHOWN_MAX: Final = 80
@@ -175,12 +175,12 @@ def parse_spread(text: str) -> Spread:
     return Spread(attribute=attribute, most=int(most or 0))
 
 
-def parse_company(text: str) -> Company:
+def parse_company(text: str) -> Affinity:
     """Read ``UNIT:SCORE``; whether that is the name of a unit is not looked at."""
     unit, colon, score = text.rpartition(":")
     if not colon or not _is_count(score, len(str(INFINITY - 1))) or not int(score):
         raise ValueError(f"write UNIT:SCORE with a score from 1 to {INFINITY - 1}")
-    return Company(unit=UnitName(unit), score=int(score))
+    return Affinity(unit=UnitName(unit), score=int(score))
 
 
 def _is_count(text: str, digits: int) -> bool:

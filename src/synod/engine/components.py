@@ -5,41 +5,41 @@ from typing import Final, Protocol
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.usec import Usec, sooner
-from synod.engine.cluster.departure import Farewell
-from synod.engine.cluster.leader import Duty
-from synod.engine.cluster.log_adapter import LogSide
-from synod.engine.cluster.peers import Links
-from synod.engine.cluster.suspicion import Hearsay
+from synod.engine.cluster.departure import Departure
+from synod.engine.cluster.leader import LeaderTasks
+from synod.engine.cluster.log_adapter import LogAdapter
+from synod.engine.cluster.peers import Peers
+from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import Desk
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirrors import Mirrors
-from synod.engine.dependencies.publisher import Exports
+from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.recheck import Patience
-from synod.engine.dependencies.remote_jobs import Orders
-from synod.engine.dependencies.restart_deps import Along
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.dependencies.stop_barrier import Barriers
-from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.dependencies.recheck import Rechecks
+from synod.engine.dependencies.remote_jobs import RemoteJobs
+from synod.engine.dependencies.restart_deps import RestartDependencies
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
-from synod.engine.fencing.stop_failure import Resets
+from synod.engine.fencing.stop_failure import StopFailures
 from synod.engine.fencing.two_node import TieBreak
-from synod.engine.fencing.watchdog import Guard
-from synod.engine.jobs.prefetch import Herald
-from synod.engine.jobs.start import Clients
-from synod.engine.jobs.stop import Holds
-from synod.engine.jobs.stop_inactive import Dues
-from synod.engine.request_router import Front
-from synod.engine.units.exclusive import Keeper
-from synod.engine.units.gates import Turns
-from synod.engine.units.on_exit import Ends
+from synod.engine.fencing.watchdog import WatchdogControl
+from synod.engine.jobs.prefetch import Prefetch
+from synod.engine.jobs.start import StartRequests
+from synod.engine.jobs.stop import StopRequests
+from synod.engine.jobs.stop_inactive import PendingStarts
+from synod.engine.request_router import RequestRouter
+from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.gates import StartLocks
+from synod.engine.units.on_exit import ExitReporter
 from synod.engine.units.reporter import Reporter
-from synod.engine.units.rogue import Strays
-from synod.engine.units.spec_drift import Drift
+from synod.engine.units.rogue import RogueInstances
+from synod.engine.units.spec_drift import SpecDrift
 from synod.log.protocol.interface import LogCore
-from synod.model.saved_state import Memo
+from synod.model.saved_state import SavedState
 
 
 class Ticking(Protocol):
@@ -53,87 +53,104 @@ class Ticking(Protocol):
         """Do what is due."""
 
 
-class Parts:
+class Components:
     """One node's parts; see ARCHITECTURE.md for what each of them is about."""
 
     def __init__(
         self,
-        desk: Desk,
-        ledger: LogCore,
-        log: LogSide,
+        view: NodeView,
+        log_core: LogCore,
+        log: LogAdapter,
         *,
         gates: dict[UnitName, Epoch],
         up_files: tuple[UnitName, ...],
-        memos: dict[UnitName, Memo],
+        saved_states: dict[UnitName, SavedState],
         lease: LeaseTiming,
     ) -> None:
-        self.proposals: Final = Proposals(desk.me, f"{desk.boot}/{desk.agent}", log.propose)
-        self.hearsay: Final = Hearsay(desk)
-        self.herald: Final = Herald(desk)
-        self.links: Final = Links(desk, self.hearsay)
-        self.readiness: Final = Readiness(desk, up_files, gates)
-        self.barriers: Final = Barriers(desk, self.readiness, ledger)
-        self.judge: Final = Judge(desk, self.readiness, self.barriers)
-        kept = Memos(desk, memos)
-        along = Along(desk, self.readiness, self.barriers, self.proposals)
-        exports = Exports(desk, self.readiness, self.barriers, along)
-        self.mirrors: Final = Mirrors(desk, self.readiness, exports, self.barriers, up_files, kept)
-        self.drift: Final = Drift(desk, self.proposals)
-        self.strays: Final = Strays(desk, self.proposals)
-        turns = Turns(desk, self.proposals)
-        self.keeper: Final = Keeper(
-            desk, exports, self.barriers, self.judge, self.proposals, self.strays, turns, gates, kept
+        self.proposals: Final = Proposals(view.me, f"{view.boot}/{view.agent}", log.propose)
+        self.suspicions: Final = Suspicions(view)
+        self.prefetch: Final = Prefetch(view)
+        self.peers: Final = Peers(view, self.suspicions)
+        self.readiness: Final = Readiness(view, up_files, gates)
+        self.barriers: Final = StopBarriers(view, self.readiness, log_core)
+        self.start_check: Final = StartCheck(view, self.readiness, self.barriers)
+        kept = SavedStates(view, saved_states)
+        restart_deps = RestartDependencies(view, self.readiness, self.barriers, self.proposals)
+        publisher = Publisher(view, self.readiness, self.barriers, restart_deps)
+        self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, kept)
+        self.drift: Final = SpecDrift(view, self.proposals)
+        self.rogues: Final = RogueInstances(view, self.proposals)
+        start_locks = StartLocks(view, self.proposals)
+        self.exclusive: Final = ExclusiveController(
+            view,
+            publisher,
+            self.barriers,
+            self.start_check,
+            self.proposals,
+            self.rogues,
+            start_locks,
+            gates,
+            kept,
         )
-        self.ends: Final = Ends(desk, self.proposals, kept)
-        self.patience: Final = Patience(desk, self.judge)
-        self.clients: Final = Clients(
-            desk, self.readiness, self.judge, self.keeper, self.mirrors, self.proposals, self.herald, kept
+        self.exit_reporter: Final = ExitReporter(view, self.proposals, kept)
+        self.rechecks: Final = Rechecks(view, self.start_check)
+        self.start_requests: Final = StartRequests(
+            view,
+            self.readiness,
+            self.start_check,
+            self.exclusive,
+            self.mirrors,
+            self.proposals,
+            self.prefetch,
+            kept,
         )
-        self.dues: Final = Dues(desk, self.barriers, self.keeper, self.proposals, kept)
-        self.holds: Final = Holds(
-            desk, self.barriers, self.judge, self.keeper, self.proposals, kept, self.clients.restarts,
-            self.ends, self.dues, along,
+        self.pending_starts: Final = PendingStarts(view, self.barriers, self.exclusive, self.proposals, kept)
+        self.stop_requests: Final = StopRequests(
+            view, self.barriers, self.start_check, self.exclusive, self.proposals, kept, self.start_requests.restarts,
+            self.exit_reporter, self.pending_starts, restart_deps,
         )  # fmt: skip
-        self.orders: Final = Orders(desk, self.readiness)
-        self.farewell: Final = self._farewell(desk, ledger, log)
-        self.reporter: Final = Reporter(desk, self.proposals, self.keeper.everywhere.deeds, lease.asked)
-        self.lease: Final = Lease(desk, lease, log.confirm)
-        self.guard: Final = Guard(desk, self.lease, self.keeper)
-        self.resets: Final = Resets(desk, self.lease, self.proposals, lambda: ledger.voters)
-        self.fencing: Final = Fencing(desk, self.proposals)
-        self.vigil: Final = Vigil(
-            desk, self.lease, self.hearsay, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
-            lambda: bool(ledger.voters),
+        self.remote_jobs: Final = RemoteJobs(view, self.readiness)
+        self.departure: Final = self._departure(view, log_core, log)
+        self.reporter: Final = Reporter(
+            view, self.proposals, self.exclusive.per_node.oneshot_results, lease.asked
+        )
+        self.lease: Final = Lease(view, lease, log.confirm)
+        self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive)
+        self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
+        self.fencing: Final = Fencing(view, self.proposals)
+        self.failure_detector: Final = FailureDetector(
+            view, self.lease, self.suspicions, self.proposals, self.fencing, log.hand_over_to, log.offer_to,
+            lambda: bool(log_core.voters),
         )  # fmt: skip
-        self.tiebreak: Final = TieBreak(desk, ledger, self.vigil, self.fencing, log.peer_off)
-        self.duty: Final = Duty(desk, self.proposals, log.change_members)
-        self.front: Final = self._front(desk, ledger)
+        self.tiebreak: Final = TieBreak(view, log_core, self.failure_detector, self.fencing, log.peer_off)
+        self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
+        self.request_router: Final = self._request_router(view, log_core)
         self.ticking: Final[tuple[Ticking, ...]] = (
-            self.proposals, self.barriers, self.mirrors, self.patience, self.clients, self.holds,
-            self.orders, self.farewell, self.reporter, self.resets, self.lease, self.dues,
+            self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.stop_requests,
+            self.remote_jobs, self.departure, self.reporter, self.stop_failures, self.lease, self.pending_starts,
         )  # fmt: skip
 
-    def _farewell(self, desk: Desk, ledger: LogCore, log: LogSide) -> Farewell:
-        return Farewell(
-            desk, self.proposals, log.hand_over, lambda: desk.me in ledger.electors,
-            lambda: self.keeper.is_holding, lambda: log.is_needed,
+    def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
+        return Departure(
+            view, self.proposals, log.hand_over, lambda: view.me in log_core.electors,
+            lambda: self.exclusive.is_holding, lambda: log.is_needed,
         )  # fmt: skip
 
-    def _front(self, desk: Desk, ledger: LogCore) -> Front:
-        return Front(
-            desk, self.proposals, self.judge, self.clients, self.holds, self.orders, self.farewell,
-            self.fencing, self.tiebreak, lambda: ledger.quorate,
-            lambda name: name in ledger.voters or name in ledger.learners,
+    def _request_router(self, view: NodeView, log_core: LogCore) -> RequestRouter:
+        return RequestRouter(
+            view, self.proposals, self.start_check, self.start_requests, self.stop_requests, self.remote_jobs, self.departure,
+            self.fencing, self.tiebreak, lambda: log_core.quorate,
+            lambda name: name in log_core.voters or name in log_core.learners,
         )  # fmt: skip
 
     @property
     def deadline(self) -> Usec | None:
         """When the first of them wants to be looked at."""
-        first = self.duty.deadline
+        first = self.leader_tasks.deadline
         for part in self.ticking:
             if (due := part.deadline) is not None:
                 first = sooner(first, due)
-        return sooner(first, sooner(self.vigil.deadline, self.tiebreak.deadline))
+        return sooner(first, sooner(self.failure_detector.deadline, self.tiebreak.deadline))
 
     def tick(self, now: Usec) -> None:
         """Let those do their work whose time has come."""

@@ -7,22 +7,26 @@ from typing import Final, assert_never
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.cluster.departure import Farewell
+from synod.engine.cluster.departure import Departure
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
-from synod.engine.dependencies.remote_jobs import Orders
-from synod.engine.dependencies.start_check import Judge
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.remote_jobs import RemoteJobs
+from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.two_node import TieBreak
-from synod.engine.jobs.start import Clients
-from synod.engine.jobs.stop import Holds
+from synod.engine.jobs.start import StartRequests
+from synod.engine.jobs.stop import StopRequests
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import (
     Admit,
     Adopt,
+    AttributeRequest,
+    AwaitRequest,
     ConfirmOff,
     Drain,
-    FoundCluster,
+    GateRequest,
+    HoldRequest,
+    InitRequest,
     KeepToken,
     Leave,
     LeaveForShutdown,
@@ -30,18 +34,14 @@ from synod.engine.protocol.requests import (
     MoveTo,
     PassReload,
     PauseAll,
-    Place,
-    ReleaseHold,
+    PropertyRequest,
     Remove,
     Request,
     RestartUnits,
-    SayAttribute,
-    SayProperty,
-    SayTicket,
     StartUnits,
     StopUnits,
+    TicketRequest,
     Unmanage,
-    Want,
 )
 from synod.model.commands import (
     AddToken,
@@ -50,7 +50,7 @@ from synod.model.commands import (
     Command,
     DrainNode,
     Fenced,
-    Found,
+    InitCluster,
     Join,
     MoveUnit,
     NodeState,
@@ -64,34 +64,34 @@ from synod.model.commands import (
 from synod.model.state import Change
 from synod.planner.units.move_check import stranded
 
-PATIENCE_USEC: Final = Usec(10 * USEC_PER_SEC)
+TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long an administrator's command waits to be committed: several elections."""
 
 
-class Front:
+class RequestRouter:
     """Takes requests; answers at once what is impossible."""
 
     def __init__(
         self,
-        desk: Desk,
+        view: NodeView,
         proposals: Proposals,
-        judge: Judge,
-        clients: Clients,
-        holds: Holds,
-        orders: Orders,
-        farewell: Farewell,
+        start_check: StartCheck,
+        start_requests: StartRequests,
+        stop_requests: StopRequests,
+        remote_jobs: RemoteJobs,
+        departure: Departure,
         fencing: Fencing,
         tiebreak: TieBreak,
         is_quorate: Callable[[], bool],
         is_following: Callable[[NodeName], bool],
     ) -> None:
-        self._desk = desk
+        self._view = view
         self._proposals = proposals
-        self._judge = judge
-        self._clients = clients
-        self._holds = holds
-        self._orders = orders
-        self._farewell = farewell
+        self._start_check = start_check
+        self._start_requests = start_requests
+        self._stop_requests = stop_requests
+        self._remote_jobs = remote_jobs
+        self._departure = departure
         self._fencing = fencing
         self._tiebreak = tiebreak
         self._is_quorate = is_quorate
@@ -105,25 +105,25 @@ class Front:
     def ask(self, client: int, request: Request) -> None:
         """Take one request; exactly one Reply follows, now or later."""
         match request:
-            case Place() | Want():
-                self._clients.ask(client, request)
-            case ReleaseHold():
-                self._holds.ask(client, request)
+            case GateRequest() | AwaitRequest():
+                self._start_requests.ask(client, request)
+            case HoldRequest():
+                self._stop_requests.ask(client, request)
             case PassReload():
-                self._orders.pass_reload(client, request.unit)
+                self._remote_jobs.pass_reload(client, request.unit)
             case LeaveForShutdown():
-                self._farewell.shut_down(client)
+                self._departure.shut_down(client)
             case Unmanage():
-                self._farewell.unmanage(client)
+                self._departure.unmanage(client)
             case Leave():
-                self._farewell.leave(client, is_forced=request.is_forced and not self._is_quorate())
-            case FoundCluster():
+                self._departure.leave(client, is_forced=request.is_forced and not self._is_quorate())
+            case InitRequest():
                 self._commit(
                     client,
-                    Found(
+                    InitCluster(
                         cluster=request.cluster,
                         cluster_id=request.cluster_id,
-                        node=self._desk.me,
+                        node=self._view.me,
                         address=request.address,
                         port=request.port,
                         fingerprint=request.fingerprint,
@@ -153,17 +153,17 @@ class Front:
         | Adopt
         | Remove
         | ConfirmOff
-        | SayAttribute
-        | SayTicket
+        | AttributeRequest
+        | TicketRequest
         | PauseAll
-        | SayProperty
+        | PropertyRequest
         | MoveLog,
     ) -> None:
         match request:
             case KeepToken():
                 self._commit(client, AddToken(token=request.token, secret_hash=request.secret_hash))
             case Admit():
-                self._admitting[client] = (request, Usec(self._desk.now + PATIENCE_USEC))
+                self._admitting[client] = (request, Usec(self._view.now + TIMEOUT_USEC))
                 self._admit()
             case Drain():
                 self._commit(client, DrainNode(node=request.node, is_drained=request.is_drained))
@@ -171,7 +171,7 @@ class Front:
                 self._remove(client, request)
             case ConfirmOff():
                 self._confirm_off(client, request)
-            case SayAttribute() | SayTicket() | PauseAll() | SayProperty() | MoveLog():
+            case AttributeRequest() | TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
                 self._commit(client, _word(request))
             case _:
                 self._ask_unit(client, request)
@@ -182,8 +182,8 @@ class Front:
         The leader would take a new disk under an old name for that of the voter that was removed.
         """
         for client, (request, until) in list(self._admitting.items()):
-            is_free = request.node in self._desk.state.nodes or not self._is_following(request.node)
-            if not is_free and self._desk.now < until:
+            is_free = request.node in self._view.state.nodes or not self._is_following(request.node)
+            if not is_free and self._view.now < until:
                 continue
             del self._admitting[client]
             if not is_free:
@@ -201,15 +201,15 @@ class Front:
         self, client: int, request: StartUnits | StopUnits | RestartUnits | MoveTo | Adopt
     ) -> None:
         if not self._is_known(request.unit) and not isinstance(request, Adopt):
-            self._reply(client, ExitStatus.NO_SUCH_UNIT, self._desk.state.absence(request.unit))
+            self._reply(client, ExitStatus.NO_SUCH_UNIT, self._view.state.absence(request.unit))
             return
         match request:
             case StartUnits() | StopUnits():
-                self._clients.ask(client, request)
+                self._start_requests.ask(client, request)
             case RestartUnits():
-                if not self._orders.give(client, request.unit, "restart"):
+                if not self._remote_jobs.give(client, request.unit, "restart"):
                     # As systemctl: restarting what does not run starts it.
-                    self._clients.ask(client, StartUnits(unit=request.unit, is_waiting=True))
+                    self._start_requests.ask(client, StartUnits(unit=request.unit, is_waiting=True))
             case MoveTo():
                 self._move(client, request)
             case Adopt():
@@ -219,16 +219,16 @@ class Front:
 
     def _move(self, client: int, request: MoveTo) -> None:
         """Send a unit to a node that may run it now: nobody expects that it goes there some day."""
-        row = self._desk.row(request.unit)
+        row = self._view.row(request.unit)
         is_another_try = row.is_given_up_on(request.node) or row.grant_on(request.node) is not None
-        obstacle = "" if is_another_try else self._judge.places.obstacle(request.unit, request.node)
+        obstacle = "" if is_another_try else self._start_check.places.obstacle(request.unit, request.node)
         if row.spec is not None and row.spec.instances != 1:
             text = f"'{request.unit}' has several instances, and only one can be moved; drain a node instead"
             self._reply(client, ExitStatus.REFUSED, text)
         elif obstacle:
             text = f"'{request.unit}' may not run on '{request.node}': {obstacle}"
             self._reply(client, ExitStatus.REFUSED, text)
-        elif row.grant_on(request.node) is None and (lack := stranded(self._desk.state, request.unit)):
+        elif row.grant_on(request.node) is None and (lack := stranded(self._view.state, request.unit)):
             user, provider = lack
             text = f"'{user}' would not come back: it needs '{provider}', which is down; start that first"
             self._reply(client, ExitStatus.REFUSED, text)
@@ -236,11 +236,11 @@ class Front:
             self._commit(client, MoveUnit(unit=request.unit, node=request.node))
 
     def _remove(self, client: int, request: Remove) -> None:
-        row = self._desk.state.nodes.get(request.node)
+        row = self._view.state.nodes.get(request.node)
         if row is None:
             text = f"'{request.node}' is not a node of this cluster"
             self._reply(client, ExitStatus.NO_SUCH_UNIT, text)
-        elif row.state is NodeState.LEFT and request.node in self._desk.connected:
+        elif row.state is NodeState.LEFT and request.node in self._view.connected:
             self._reply(
                 client, ExitStatus.REFUSED, f"'{request.node}' is still connected; try again in a moment"
             )
@@ -249,32 +249,32 @@ class Front:
 
     def _confirm_off(self, client: int, request: ConfirmOff) -> None:
         """Take an administrator's word for a proof, unless the machine itself says otherwise."""
-        desk, name = self._desk, request.node
-        row = desk.state.nodes.get(name)
+        view, name = self._view, request.node
+        row = view.state.nodes.get(name)
         if row is None:
             self._reply(client, ExitStatus.NO_SUCH_UNIT, f"'{name}' is not a node of this cluster")
-        elif name == desk.me or name in desk.connected:
+        elif name == view.me or name in view.connected:
             self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node hears it")
         else:
-            text = f"an administrator said so on {desk.me}"
+            text = f"an administrator said so on {view.me}"
             command = Fenced(
-                node=name, boot=row.boot, proof=Proof.OPERATOR, by=desk.me, text=text, since=row.since
+                node=name, boot=row.boot, proof=Proof.OPERATOR, by=view.me, text=text, since=row.since
             )
             self._commit(client, command)
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Go on with what had to wait: for a majority, for a node's loss, for a name, or for an answer."""
-        self._orders.look()
+        self._remote_jobs.reconcile()
         self._admit()
         for client, request in list(self._confirming.items()):
-            row = self._desk.state.nodes.get(request.node)
-            is_heard = request.node in self._desk.connected
+            row = self._view.state.nodes.get(request.node)
+            is_heard = request.node in self._view.connected
             if is_heard or row is None or (self._is_quorate() and row.state is not NodeState.ONLINE):
                 del self._confirming[client]
                 self._confirm_off(client, request)
 
     def _is_known(self, unit: UnitName) -> bool:
-        row = self._desk.state.rows.get(unit)
+        row = self._view.state.rows.get(unit)
         return row is not None and row.spec is not None
 
     def _commit(self, client: int, command: Command) -> None:
@@ -287,22 +287,22 @@ class Front:
                     client, ExitStatus.REFUSED if change.refusal else ExitStatus.SUCCESS, change.refusal
                 )
 
-        self._proposals.put(command, settled, patience=PATIENCE_USEC)
+        self._proposals.put(command, settled, timeout_usec=TIMEOUT_USEC)
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
-        self._desk.put(Reply(client=client, status=status, text=text))
+        self._view.put(Reply(client=client, status=status, text=text))
 
 
-def _word(request: SayAttribute | SayTicket | PauseAll | SayProperty | MoveLog) -> Command:
+def _word(request: AttributeRequest | TicketRequest | PauseAll | PropertyRequest | MoveLog) -> Command:
     """Return what is said to the log when it is for the log to judge."""
     match request:
-        case SayAttribute():
+        case AttributeRequest():
             return SetAttribute(node=request.node, name=request.name, value=request.value)
-        case SayTicket():
+        case TicketRequest():
             return SetTicket(ticket=request.ticket, verb=request.verb, at_usec=request.at_usec)
         case PauseAll():
             return Pause(is_paused=request.is_paused)
-        case SayProperty():
+        case PropertyRequest():
             return SetProperty(name=request.name, value=request.value)
         case MoveLog():
             return CloseLog(successor=request.successor)

@@ -13,7 +13,7 @@ from synod.engine.node import Node
 from synod.log.protocol.effects import Role
 from synod.model import adoption
 from synod.model.attributes import PROPERTIES, value_of
-from synod.model.commands import NodeState, RoleWish
+from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import NodeRow, Row
 from synod.model.tickets import Ticket, lack
 from synod.planner.whatif.explain import as_data
@@ -36,24 +36,24 @@ def _node(node: Node, row: NodeRow) -> Json:
         "port": row.port,
         "role": _role(node, row),
         "state": _node_state(node, row),
-        "leader": node.ledger.leader == row.name,
+        "leader": node.log_core.leader == row.name,
         "attributes": dict(sorted(row.attributes.items())),
-        "suspected_by": [str(name) for name in node.hearsay.accusers(row.name)],
-        **{name: node.hearsay.fact(row.name, name) for name in (VERSION, OS, KERNEL)},
+        "suspected_by": [str(name) for name in node.suspicions.accusers(row.name)],
+        **{name: node.suspicions.fact(row.name, name) for name in (VERSION, OS, KERNEL)},
     }
 
 
 def _role(node: Node, row: NodeRow) -> str:
-    if row.role is RoleWish.WITNESS:
+    if row.role is RequestedRole.WITNESS:
         return "witness"
-    return "voter" if row.name in node.ledger.voters else "satellite"
+    return "voter" if row.name in node.log_core.voters else "satellite"
 
 
 def _node_state(node: Node, row: NodeRow) -> str:
-    is_near = row.name == node.desk.me or row.name in node.desk.connected
+    is_near = row.name == node.view.me or row.name in node.view.connected
     if row.state is NodeState.ONLINE and row.is_drained:
         return "drained"
-    if row.state is NodeState.ONLINE and (not is_near or node.hearsay.accusers(row.name)):
+    if row.state is NodeState.ONLINE and (not is_near or node.suspicions.accusers(row.name)):
         return "suspect"
     return row.state.value
 
@@ -92,7 +92,7 @@ def _conflict(node: Node, row: Row) -> str:
 
 def _reason(node: Node, row: Row) -> str:
     """Say where a unit runs or why not, and what nodes disagree about."""
-    said = _conflict(node, row) or node.judge.verdict(row.unit).text
+    said = _conflict(node, row) or node.start_check.evaluate(row.unit).text
     if row.spec is not None and not row.spec.is_managed and row.grants:
         said = f"{said}; with Manage=no the cluster neither moves, stops nor recovers it"
     if row.is_frozen and row.grants:
@@ -144,7 +144,7 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
         "differing": [str(name) for name in adoption.differing(row, node.state.specs)],
         "found": [str(name) for name in sorted(row.found)],
         "failure": failure,
-        "failures": {str(name): setback.count for name, setback in sorted(row.setbacks.items())},
+        "failures": {str(name): fail_count.count for name, fail_count in sorted(row.fail_counts.items())},
     }
 
 
@@ -165,7 +165,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     row = node.state.rows[unit]
     scores = {
         str(name): {**as_data(score), "placed": row.grant_on(name) is not None}
-        for name, score in node.judge.places.scores(unit).items()
+        for name, score in node.start_check.places.scores(unit).items()
     }
     is_paused = row.is_paused and bool(row.grants)
     pause = "; the cluster is paused, and neither moves, stops nor recovers it" if is_paused else ""
@@ -178,18 +178,18 @@ def status(node: Node, trouble: str = "") -> dict[str, Json]:
         {"index": index, "node": alarm.node, "unit": alarm.unit, "text": alarm.text}
         for index, alarm in node.state.alarms
     ]
-    voters: list[Json] = list(node.ledger.voters)
+    voters: list[Json] = list(node.log_core.voters)
     return {
         "cluster": node.state.cluster,
         "cluster_id": node.state.cluster_id,
-        "node": node.desk.me,
+        "node": node.view.me,
         "member": True,
         "paused": node.state.is_paused,
         "properties": {name: value_of(node.state.properties, name) for name in PROPERTIES},
-        "leader": node.ledger.leader or "",
-        "is_leading": node.ledger.role is Role.LEADER,
-        "term": node.ledger.term,
-        "quorate": node.ledger.quorate,
+        "leader": node.log_core.leader or "",
+        "is_leading": node.log_core.role is Role.LEADER,
+        "term": node.log_core.term,
+        "quorate": node.log_core.quorate,
         "voters": voters,
         "nodes": list_nodes(node),
         "units": list_units(node),
@@ -204,18 +204,18 @@ def _warnings(node: Node) -> list[Json]:
     nodes = node.state.nodes
     if node.trouble:
         return [node.trouble]
-    if not node.ledger.quorate and (tie := _tie(node)):
+    if not node.log_core.quorate and (tie := _tie(node)):
         return [tie]
-    if not node.ledger.quorate and not node.desk.connected and len(nodes) > 1:
+    if not node.log_core.quorate and not node.view.connected and len(nodes) > 1:
         return [
             "no other member answers: look at the network; if this node was removed from its cluster while "
             "it was off, forget the cluster with: synodctl leave --force"
         ]
     running = sorted(
         name for name, row in nodes.items()
-        if row.role is not RoleWish.WITNESS and row.state is not NodeState.LEFT
+        if row.role is not RequestedRole.WITNESS and row.state is not NodeState.LEFT
     )  # fmt: skip
-    stuck = [name for name in running if not is_survived(node.state, name, node.ledger.voters)]
+    stuck = [name for name in running if not is_survived(node.state, name, node.log_core.voters)]
     if len(running) < 2 or not stuck:
         return []
     text = f"without {', '.join(stuck)} no majority of voters is left, and nothing is taken over"
@@ -230,12 +230,12 @@ def _warnings(node: Node) -> list[Json]:
 
 def _tie(node: Node) -> str:
     """Say what one of two voters waits for that does not hear the other; empty when there is no tie."""
-    electors = node.ledger.electors
-    others = [name for name in electors if name != node.desk.me and name not in node.desk.connected]
-    if len(electors) != PAIR or node.desk.me not in electors or not others:
+    electors = node.log_core.electors
+    others = [name for name in electors if name != node.view.me and name not in node.view.connected]
+    if len(electors) != PAIR or node.view.me not in electors or not others:
         return ""
     (other,) = others
-    if node.ledger.partner is None:
+    if node.log_core.partner is None:
         return f"'{other}' has to be back first: it may have gone on alone while this node was off"
     return (
         f"'{other}' is not heard and has to be fenced before this node goes on alone; if it is off for "
@@ -255,11 +255,11 @@ def list_bounds(node: Node) -> list[Json]:
             "why_never": bound.why_never,
         }
         for bound in bounds(
-            node.state, node.ledger.timing, node.lease.usual, node.ledger.voters, node.ledger.vacancy
+            node.state, node.log_core.timing, node.lease.usual, node.log_core.voters, node.log_core.vacancy
         )
     ]
 
 
 def exit_of_health(node: Node) -> ExitStatus:
     """Return the status of ``synodctl status``: 0 when a majority answers, else 8."""
-    return ExitStatus.SUCCESS if node.ledger.quorate else ExitStatus.NOT_QUORATE
+    return ExitStatus.SUCCESS if node.log_core.quorate else ExitStatus.NOT_QUORATE

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec
-from synod.gossip.effects import DatagramsBlocked, Vouched
+from synod.gossip.effects import DatagramsBlocked, ProbeAnswered
 from synod.gossip.members import Member, Status
 from synod.gossip.messages import Ack, Nack, Ping, PingRequest
 from synod.gossip.opinions import Opinions
@@ -200,7 +200,7 @@ class Detector:
     def _answered(self, probe: _Probe) -> None:
         self._probe, member = None, probe.member
         if member.stream_lost is not None and member.stream_lost <= probe.began:
-            self._state.effects.append(Vouched(peer=member.name))
+            self._state.effects.append(ProbeAnswered(peer=member.name))
         self._state.health.improve()
         member.deaf_probes = 0
         if member.is_blocked:

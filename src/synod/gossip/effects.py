@@ -30,7 +30,7 @@ class StatusChanged:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Vouched:
+class ProbeAnswered:
     """A peer whose stream is lost answered a question that was asked since: it lived then."""
 
     peer: NodeName
@@ -70,12 +70,12 @@ class DatagramsBlocked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StoodStill:
+class NodeStalled:
     """This node did not run when it should have; what it missed meanwhile is held against nobody."""
 
     span: Usec
     """By how much it was late."""
 
 
-Effect = (SendPacket | StatusChanged | Vouched | AttributesChanged | AttributeRejected | Refuted
-          | DatagramsBlocked | StoodStill)
+Effect = (SendPacket | StatusChanged | ProbeAnswered | AttributesChanged | AttributeRejected | Refuted
+          | DatagramsBlocked | NodeStalled)

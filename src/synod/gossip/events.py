@@ -44,7 +44,7 @@ class StreamLost:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OwnLink:
+class LinkMonitor:
     """This node's own link went down, or came up again; it is up until something else is said."""
 
     is_up: bool
@@ -77,5 +77,5 @@ class Leave:
     """This node is about to fall silent on purpose: say farewell. Done once the deadline is None."""
 
 
-Event = (Tick | PacketReceived | StreamHeard | StreamLost | OwnLink | MemberAdded | MemberRemoved
+Event = (Tick | PacketReceived | StreamHeard | StreamLost | LinkMonitor | MemberAdded | MemberRemoved
          | SetAttribute | Leave)

@@ -35,13 +35,13 @@ from synod.base.ids import NodeName
 from synod.base.machine import Entropy
 from synod.base.usec import Usec
 from synod.gossip.detector import Detector
-from synod.gossip.effects import Effect, StoodStill
+from synod.gossip.effects import Effect, NodeStalled
 from synod.gossip.events import (
     Event,
     Leave,
+    LinkMonitor,
     MemberAdded,
     MemberRemoved,
-    OwnLink,
     PacketReceived,
     SetAttribute,
     StreamHeard,
@@ -159,7 +159,7 @@ class Gossip:
                     self._receive(peer, messages)
             case StreamHeard() | StreamLost() | MemberAdded() | MemberRemoved():
                 self._take(event)
-            case OwnLink(is_up=is_up):
+            case LinkMonitor(is_up=is_up):
                 self._own_link(is_up=is_up)
             case SetAttribute(name=name, value=value):
                 self._myself.set_attribute(name, value)
@@ -175,7 +175,7 @@ class Gossip:
         """Count the time that this node missed for nothing, and leave a period for what waits to be read."""
         self._state.health.worsen(1)
         self._excuse(span)
-        self._state.effects.append(StoodStill(span=span))
+        self._state.effects.append(NodeStalled(span=span))
 
     def _own_link(self, *, is_up: bool) -> None:
         """Conclude nothing while this node is cut off by its own link."""

@@ -32,7 +32,7 @@ class Suspicion:
     """In the order in which they were heard; never empty."""
 
     @property
-    def patience(self) -> Usec:
+    def timeout_usec(self) -> Usec:
         """From the beginning to the deadline."""
         if self.confirmations == 0:
             return self.shortest
@@ -42,7 +42,7 @@ class Suspicion:
     @property
     def deadline(self) -> Usec:
         """When the member counts as faulty, unless it has refuted."""
-        return Usec(self.began + self.patience)
+        return Usec(self.began + self.timeout_usec)
 
     def joined_by(self, accuser: NodeName) -> "Suspicion":
         """Return it with one accuser more, or as it is when that says nothing new."""

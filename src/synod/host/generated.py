@@ -25,7 +25,7 @@ from synod.host.paths import Paths
 DROP_IN: Final = "zzzz-synod.conf"
 """Sorts behind an admin's override.conf, whose empty ConditionPathExists= would otherwise open the gate."""
 
-BACKSTOP: Final = "zzzz-synod-backstop.conf"
+FALLBACK: Final = "zzzz-synod-backstop.conf"
 UNITS_FILE: Final = "synod-units"
 PROBLEMS_FILE: Final = "synod-problems"
 GRANT_DIRECTORY: Final = "/run/synod/grant"
@@ -52,7 +52,7 @@ class Check:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BackstopChange:
+class FallbackChange:
     """Backstops that were written or removed; each takes effect at the next daemon-reload."""
 
     written: tuple[UnitName, ...]
@@ -105,24 +105,24 @@ class Generated:
             needs_reload=bool(restored) or any(present.get(unit) != installed[unit] for unit in withdrawn),
         )  # fmt: skip
 
-    def set_backstops(self, exclusive: Collection[UnitName]) -> BackstopChange:
+    def set_fallbacks(self, exclusive: Collection[UnitName]) -> FallbackChange:
         """Make /etc hold one condition for each of these units and no other: the last gate.
 
         Waits for the disk, for each new one: to be called from a thread of its own.
         """
         with self._writing:
-            return self._set_backstops(exclusive)
+            return self._set_fallbacks(exclusive)
 
-    def _set_backstops(self, exclusive: Collection[UnitName]) -> BackstopChange:
-        have = _drop_ins(self._paths.local_units, BACKSTOP)
-        want = {unit: _backstop(unit) for unit in sorted(exclusive)}
+    def _set_fallbacks(self, exclusive: Collection[UnitName]) -> FallbackChange:
+        have = _drop_ins(self._paths.local_units, FALLBACK)
+        want = {unit: _fallback(unit) for unit in sorted(exclusive)}
         written = tuple(unit for unit in want if have.get(unit) != want[unit])
         removed = tuple(unit for unit in have if unit not in want)
         for unit in written:
-            _write(self._drop_in(self._paths.local_units, unit, BACKSTOP), want[unit], is_durable=True)
+            _write(self._drop_in(self._paths.local_units, unit, FALLBACK), want[unit], is_durable=True)
         for unit in removed:
-            _remove(self._drop_in(self._paths.local_units, unit, BACKSTOP))
-        return BackstopChange(written=written, removed=removed)
+            _remove(self._drop_in(self._paths.local_units, unit, FALLBACK))
+        return FallbackChange(written=written, removed=removed)
 
     def forget(self) -> None:
         """Remove copies, repairs and backstops: this node is no member any more, no unit is gated."""
@@ -134,11 +134,11 @@ class Generated:
             _remove(self._paths.last_generated / unit)
         for unit in _drop_ins(self._paths.runtime_units):
             _remove(self._drop_in(self._paths.runtime_units, unit, DROP_IN))
-        self._set_backstops(())
+        self._set_fallbacks(())
 
-    def backstops(self) -> tuple[UnitName, ...]:
+    def fallbacks(self) -> tuple[UnitName, ...]:
         """Return the units that have a backstop."""
-        return tuple(_drop_ins(self._paths.local_units, BACKSTOP))
+        return tuple(_drop_ins(self._paths.local_units, FALLBACK))
 
     def _drop_in(self, directory: Path, unit: UnitName, name: str) -> Path:
         if not is_unit_name(unit):
@@ -154,7 +154,7 @@ class Generated:
                 _remove(self._paths.last_generated / unit)
 
 
-def _backstop(unit: UnitName) -> bytes:
+def _fallback(unit: UnitName) -> bytes:
     return ("# Kept by synod.service for units that may run only once; 'synodctl leave' removes it.\n"
             f"[Unit]\nConditionPathExists={GRANT_DIRECTORY}/{unit}\n").encode()  # fmt: skip
 

@@ -49,7 +49,7 @@ class Paths:
         return self.runtime / "stop"
 
     @property
-    def memos(self) -> Path:
+    def saved_states(self) -> Path:
         """One file for each unit of which the next agent has to know more than the log and PID 1 tell."""
         return self.runtime / "memo"
 

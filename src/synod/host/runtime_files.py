@@ -19,7 +19,7 @@ from typing import Final
 from synod.base.errors import StorageError
 from synod.base.ids import Epoch, UnitName, is_unit_name
 from synod.host.paths import Paths
-from synod.model.saved_state import Memo, format_memo, parse_memo
+from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 
 GRANT_BYTES_MAX: Final = 4096
 """A grant is three short lines; whatever is longer was not written by us."""
@@ -60,7 +60,7 @@ class GateFiles:
         self._paths = paths
         self._known: dict[str, _Written] = {}
         """What this agent has written, or taken over from the one before it, by path."""
-        self._folders = (paths.grants, paths.environments, paths.up, paths.stops, paths.memos)
+        self._folders = (paths.grants, paths.environments, paths.up, paths.stops, paths.saved_states)
         self._folder_marks: deque[list[tuple[int, ...]]] = deque(maxlen=2)
         """At the last two listings: a change right after the first may have got the same time stamp."""
         self._unsampled: list[str] = []
@@ -119,17 +119,20 @@ class GateFiles:
         """Return the units whose stop jobs are the cluster's own, by name."""
         return tuple(_list(self._paths.stops))
 
-    def write_memo(self, unit: UnitName, memo: Memo) -> None:
+    def write_saved_state(self, unit: UnitName, saved_state: SavedState) -> None:
         """Leave a memo for the next agent of this boot."""
-        self._write(_entry(self._paths.memos, unit), format_memo(memo))
+        self._write(_entry(self._paths.saved_states, unit), format_saved_state(saved_state))
 
-    def memos(self) -> dict[UnitName, Memo]:
+    def saved_states(self) -> dict[UnitName, SavedState]:
         """Return the memos by name; one that is damaged says that nothing was done."""
-        return {unit: parse_memo(_text(path) or "") for unit, path in _list(self._paths.memos).items()}
+        return {
+            unit: parse_saved_state(_text(path) or "")
+            for unit, path in _list(self._paths.saved_states).items()
+        }
 
-    def remove_memos(self) -> None:
+    def remove_saved_states(self) -> None:
         """Forget all memos: their revisions mean nothing in another cluster."""
-        for path in _list(self._paths.memos).values():
+        for path in _list(self._paths.saved_states).values():
             self._remove(path)
 
     def write_lease(self) -> None:

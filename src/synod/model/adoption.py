@@ -16,9 +16,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.model.commands import Desired, NodeState, RoleWish, SpecReport
+from synod.model.commands import Desired, NodeState, RequestedRole, SpecReport
 from synod.model.rows import NodeRow, Row
-from synod.model.spec_index import Edges, SpecBook
+from synod.model.spec_index import Edges, SpecIndex
 from synod.model.unit_state import DOWN_STATES
 
 Nodes = Mapping[NodeName, NodeRow]
@@ -27,7 +27,7 @@ UNHEARD: Final = "unknown"
 _SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNMANAGED)
 
 
-def take(row: Row, node: NodeName, report: SpecReport, specs: SpecBook, index: int) -> None:
+def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: int) -> None:
     """Note what one node says of a unit."""
     if report.spec is None:
         withdraw(row, node, specs)
@@ -44,19 +44,19 @@ def take(row: Row, node: NodeName, report: SpecReport, specs: SpecBook, index: i
         row.found.setdefault(node, index)
 
 
-def withdraw(row: Row, node: NodeName, specs: SpecBook) -> bool:
+def withdraw(row: Row, node: NodeName, specs: SpecIndex) -> bool:
     """Forget what one node said of a unit; return whether it had said anything."""
     before = row.reports.pop(node, None)
     _forget_unless_reported(before, row, specs)
     return before is not None
 
 
-def _forget_unless_reported(text: str | None, row: Row, specs: SpecBook) -> None:
+def _forget_unless_reported(text: str | None, row: Row, specs: SpecIndex) -> None:
     if text is not None and text not in row.reports.values():
         specs.forget(text)
 
 
-def readopt(row: Row, nodes: Nodes, specs: SpecBook, edges: Edges, index: int) -> bool:
+def readopt(row: Row, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> bool:
     """Adopt what every node that counts reports; return whether the spec changed."""
     voices = [text for node, text in row.reports.items() if nodes[node].state is NodeState.ONLINE]
     if len(dict.fromkeys(voices)) != 1 or (row.spec is not None and specs.is_same(voices[0], row.spec)):
@@ -67,14 +67,14 @@ def readopt(row: Row, nodes: Nodes, specs: SpecBook, edges: Edges, index: int) -
     return True
 
 
-def _is_limited_by_the_silent(row: Row, wanted: int | None, nodes: Nodes, specs: SpecBook) -> bool:
+def _is_limited_by_the_silent(row: Row, wanted: int | None, nodes: Nodes, specs: SpecIndex) -> bool:
     """Whether a node that is not online may run a copy, and knows that fewer than ``wanted`` are allowed."""
     silent = [grant.node for grant in row.grants.values() if nodes[grant.node].state in _SILENT]
     limits = [specs.get(row.reports[node]).instances for node in silent if node in row.reports]
     return any(most is not None and (wanted is None or most < wanted) for most in limits)
 
 
-def replace(row: Row, text: str, nodes: Nodes, specs: SpecBook, edges: Edges, index: int) -> None:
+def replace(row: Row, text: str, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> None:
     """Let the spec of a digest count from now on.
 
     What ran under Instances=all has no grants: where the number is limited now, its copies are found, and
@@ -98,19 +98,19 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecBook, edges: Edges, in
         row.found = {node: index for node in running if row.grant_on(node) is None} | row.found
 
 
-def _may_be_running(row: Row, node: NodeName, nodes: Nodes, specs: SpecBook) -> bool:
+def _may_be_running(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> bool:
     """Whether a copy may run where nobody knew of a limit: who cannot be heard may have started one."""
-    is_silent = nodes[node].state in _SILENT and is_free(row, node, specs)
+    is_silent = nodes[node].state in _SILENT and is_per_node(row, node, specs)
     return row.observed.get(node, "inactive") not in DOWN_STATES or is_silent
 
 
-def is_free(row: Row, node: NodeName, specs: SpecBook) -> bool:
+def is_per_node(row: Row, node: NodeName, specs: SpecIndex) -> bool:
     """Whether a node's own annotation allows any number of copies: there it starts without grant or fuse."""
     text = row.reports.get(node)
     return text is not None and not specs.get(text).is_exclusive
 
 
-def differing(row: Row, specs: SpecBook) -> list[NodeName]:
+def differing(row: Row, specs: SpecIndex) -> list[NodeName]:
     """List the nodes whose annotation is not the adopted one, by name."""
     spec = row.spec
     if spec is None:
@@ -118,7 +118,7 @@ def differing(row: Row, specs: SpecBook) -> list[NodeName]:
     return sorted(node for node, text in row.reports.items() if not specs.is_same(text, spec))
 
 
-def limit(row: Row, nodes: Nodes, specs: SpecBook) -> int | None:
+def limit(row: Row, nodes: Nodes, specs: SpecIndex) -> int | None:
     """Return the least number of copies that the adopted spec or an online node allows; None: any."""
     said = [row.spec.instances] if row.spec is not None else []
     said += [specs.get(text).instances for node, text in row.reports.items()
@@ -126,7 +126,7 @@ def limit(row: Row, nodes: Nodes, specs: SpecBook) -> int | None:
     return min((number for number in said if number is not None), default=None)
 
 
-def claims(row: Row, nodes: Nodes, specs: SpecBook) -> list[NodeName]:
+def claims(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
     """List the nodes whose found copies are to be granted in place, by name; none when that is too many."""
     most = limit(row, nodes, specs)
     if row.spec is None or not row.spec.is_exclusive or most is None or _is_unwanted(row):
@@ -137,7 +137,7 @@ def claims(row: Row, nodes: Nodes, specs: SpecBook) -> list[NodeName]:
     return sorted(node for node in told if not _obstacle(row, node, nodes, specs))
 
 
-def conflict(row: Row, nodes: Nodes, specs: SpecBook) -> str:
+def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     """Say why nothing may be started or stopped, and what to do about it; empty when all is well."""
     most = limit(row, nodes, specs)
     if row.spec is None or not row.spec.is_exclusive or most is None or _is_unwanted(row):
@@ -165,8 +165,8 @@ def _is_unwanted(row: Row) -> bool:
     return row.desired is Desired.STOPPED and is_later
 
 
-def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecBook) -> str:
-    if nodes[node].role is RoleWish.WITNESS:
+def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> str:
+    if nodes[node].role is RequestedRole.WITNESS:
         return f"a witness runs no units; stop it there with: systemctl stop {row.unit}"
     if nodes[node].state is not NodeState.ONLINE:
         return f"the node is {nodes[node].state}"

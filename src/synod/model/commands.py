@@ -40,7 +40,7 @@ class NodeState(StrEnum):
     UNMANAGED = "unmanaged"
 
 
-class RoleWish(StrEnum):
+class RequestedRole(StrEnum):
     """What ``join --role`` asked for."""
 
     AUTOMATIC = "automatic"
@@ -49,7 +49,7 @@ class RoleWish(StrEnum):
     WITNESS = "witness"
 
 
-class Ending(StrEnum):
+class StopReason(StrEnum):
     """How a unit came to be down on the node that held its grant."""
 
     STOPPED = "stopped"
@@ -59,7 +59,7 @@ class Ending(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Found:
+class InitCluster:
     """The first entry: the cluster and its first node."""
 
     cluster: str
@@ -88,7 +88,7 @@ class Join:
     address: str
     port: int
     fingerprint: str
-    role: RoleWish
+    role: RequestedRole
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +98,7 @@ class SetNode:
     node: NodeName
     state: NodeState
     boot: str = ""
-    has_fuse: bool | None = None
+    has_watchdog: bool | None = None
     """Whether the node resets itself when it cannot renew its lease: then its silence ends (safety section
     3). None leaves it as it is; a new incarnation has a fuse until it says otherwise.
     """
@@ -153,7 +153,7 @@ class AdoptSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GrantOrder:
+class NewGrant:
     """One instance of a unit may run on one node; the epoch is the index of the entry that says so."""
 
     unit: UnitName
@@ -166,7 +166,7 @@ class GrantOrder:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wish:
+class SetDesired:
     """What an administrator wants of a unit.
 
     A start reaches the units that it requires, wants or binds to as well, as a start job does in PID 1.
@@ -182,9 +182,9 @@ class Wish:
     """Boot establishes a wish only where there is none."""
     only_if_unneeded: bool = False
     """Nobody has said it: the leader sees that nothing needs a unit with StopWhenUnneeded=."""
-    is_called_off: bool = False
+    is_canceled: bool = False
     """A start was called off before the unit had begun: nothing goes down with it."""
-    grants: tuple[GrantOrder, ...] = ()
+    grants: tuple[NewGrant, ...] = ()
     """The plan that follows from a start, made in advance; void unless ``applied`` is the entry before."""
     applied: int | None = None
 
@@ -198,7 +198,7 @@ class MoveUnit:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RevokeOrder:
+class Revocation:
     """The holder is to stop the unit and give the grant back."""
 
     unit: UnitName
@@ -211,8 +211,8 @@ class Plan:
     """The leader's decisions, void unless the state still has the revision they were computed from."""
 
     revision: int
-    grants: tuple[GrantOrder, ...]
-    revokes: tuple[RevokeOrder, ...]
+    grants: tuple[NewGrant, ...]
+    revokes: tuple[Revocation, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -222,7 +222,7 @@ class Release:
     unit: UnitName
     node: NodeName
     epoch: Epoch
-    ending: Ending
+    ending: StopReason
     reason: str = ""
     was_up: bool = False
     """Whether it was active under this grant, or did its work: only that is recovered when it fails."""
@@ -235,7 +235,7 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Deed:
+class OneshotResult:
     """A start of an instance of what runs everywhere that went well, and after which it is not active."""
 
     revision: int
@@ -255,7 +255,7 @@ class Observation:
 
     Of one that is still up: that it has such a job, for whatever reason.
     """
-    deed: Deed | None = None
+    oneshot_result: OneshotResult | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -345,7 +345,7 @@ class CloseLog:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Turn:
+class StartLock:
     """A unit is about to start, or its start is over; others must not start meanwhile (Serialize=)."""
 
     unit: UnitName
@@ -355,7 +355,7 @@ class Turn:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Interruption:
+class UnitExited:
     """A unit went down and keeps its grant: it is restarted, or waits for the one it went down with.
 
     Or, with the epoch 0, an instance that needs none. Told only of units with OnFailure= or OnSuccess=.
@@ -408,7 +408,7 @@ class NoOp:
 
 
 Command = (
-    Found
+    InitCluster
     | AddToken
     | Join
     | SetNode
@@ -416,7 +416,7 @@ Command = (
     | RemoveNode
     | ReportSpecs
     | AdoptSpec
-    | Wish
+    | SetDesired
     | MoveUnit
     | Plan
     | Release
@@ -427,8 +427,8 @@ Command = (
     | SetAttribute
     | ForgetFailures
     | CloseLog
-    | Turn
-    | Interruption
+    | StartLock
+    | UnitExited
     | SetTicket
     | Pause
     | SetProperty
@@ -439,7 +439,7 @@ Command = (
 
 COMMANDS: Final = Codec(
     {
-        1: Found,
+        1: InitCluster,
         2: AddToken,
         3: Join,
         4: SetNode,
@@ -447,7 +447,7 @@ COMMANDS: Final = Codec(
         6: RemoveNode,
         7: ReportSpecs,
         8: AdoptSpec,
-        9: Wish,
+        9: SetDesired,
         10: MoveUnit,
         11: Plan,
         12: Release,
@@ -458,8 +458,8 @@ COMMANDS: Final = Codec(
         20: SetAttribute,
         21: ForgetFailures,
         22: CloseLog,
-        23: Turn,
-        24: Interruption,
+        23: StartLock,
+        24: UnitExited,
         25: SetTicket,
         26: Pause,
         27: SetProperty,
@@ -468,8 +468,8 @@ COMMANDS: Final = Codec(
         # Parts of the above.
         64: SpecReport,
         65: UnitSpec,
-        66: GrantOrder,
-        67: RevokeOrder,
+        66: NewGrant,
+        67: Revocation,
         68: Observation,
     },
     max_bytes=COMMAND_BYTES_MAX,

@@ -17,19 +17,19 @@ from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.commands import (
     Desired,
-    Ending,
-    GrantOrder,
+    NewGrant,
     NodeState,
     Observation,
     Observe,
     Plan,
     Release,
-    Turn,
+    StartLock,
+    StopReason,
 )
 from synod.model.recovery import went_with
 from synod.model.rows import Grant, NodeRow, Row, barred
-from synod.model.spec_index import Edges, SpecBook
-from synod.model.transaction import Wishes
+from synod.model.spec_index import Edges, SpecIndex
+from synod.model.transaction import Transaction
 from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 
@@ -45,7 +45,7 @@ def carry_out(rows: Mapping[UnitName, Row], plan: Plan, index: int) -> tuple[Uni
     return tuple(units | dict.fromkeys(give(rows, plan.grants, index)))
 
 
-def give(rows: Mapping[UnitName, Row], orders: Iterable[GrantOrder], index: int) -> tuple[UnitName, ...]:
+def give(rows: Mapping[UnitName, Row], orders: Iterable[NewGrant], index: int) -> tuple[UnitName, ...]:
     """Give new grants; return the units concerned."""
     units: dict[UnitName, None] = {}
     for order in orders:
@@ -60,9 +60,9 @@ def give(rows: Mapping[UnitName, Row], orders: Iterable[GrantOrder], index: int)
 def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
     """Take a grant that its node gives back."""
     row.lose(grant, command.ending, command.reason)
-    row.observed[node.name] = "failed" if command.ending is Ending.FAILED else "inactive"
+    row.observed[node.name] = "failed" if command.ending is StopReason.FAILED else "inactive"
     row.has_been_up = row.has_been_up or command.was_up
-    if command.ending is Ending.STOPPED:
+    if command.ending is StopReason.STOPPED:
         went_with(row, grant, node)
         if not command.is_unclean and _was_heard(node, row):
             row.take_stopped()
@@ -74,7 +74,7 @@ def _was_heard(node: NodeRow, row: Row) -> bool:
 
 
 def void(
-    rows: Mapping[UnitName, Row], node: NodeName, specs: SpecBook, *, lost_at: int | None = None
+    rows: Mapping[UnitName, Row], node: NodeName, specs: SpecIndex, *, lost_at: int | None = None
 ) -> list[UnitName]:
     """Take what a node had, unless it was lost at an index and may run on what needed no lease.
 
@@ -84,10 +84,10 @@ def void(
     for unit, row in rows.items():
         grant = row.grant_on(node)
         if grant is not None:
-            row.lose(grant, Ending.FAILED, "the node went down")
+            row.lose(grant, StopReason.FAILED, "the node went down")
             units.append(unit)
-        row.setbacks.pop(node, None)  # another incarnation is another try
-        is_free = adoption.is_free(row, node, specs) or (node in row.found and node not in row.reports)
+        row.fail_counts.pop(node, None)  # another incarnation is another try
+        is_free = adoption.is_per_node(row, node, specs) or (node in row.found and node not in row.reports)
         if lost_at is not None and (is_free or row.found.get(node, 0) > lost_at):
             row.observed[node] = adoption.UNHEARD
             continue
@@ -98,14 +98,17 @@ def void(
 
 
 def observe(
-    rows: Mapping[UnitName, Row], nodes: Mapping[NodeName, NodeRow], wishes: Wishes, command: Observe
+    rows: Mapping[UnitName, Row],
+    nodes: Mapping[NodeName, NodeRow],
+    transaction: Transaction,
+    command: Observe,
 ) -> tuple[UnitName, ...]:
     """Note what runs on a node, on which no grant hangs; return the units concerned."""
     for observation in command.observations:
         row = rows.get(observation.unit)
         if row is not None:
-            _note(row, nodes, wishes, command, observation)
-            _count_deeds(row, nodes)
+            _note(row, nodes, transaction, command, observation)
+            _count_oneshot_results(row, nodes)
             # Who did not know yet that its copy counts may have started it again since, and reports anew.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
             if observation.active in DOWN_STATES and not is_early:
@@ -113,22 +116,26 @@ def observe(
             # Without a proof of its own: the agent that saw it may be gone before it can give one.
             is_granted = row.grant_on(command.node) is not None
             row.has_been_up = row.has_been_up or (is_granted and observation.active in UP_STATES)
-    return tuple(dict.fromkeys((*(one.unit for one in command.observations), *wishes.touched)))
+    return tuple(dict.fromkeys((*(one.unit for one in command.observations), *transaction.touched)))
 
 
 def _note(
-    row: Row, nodes: Mapping[NodeName, NodeRow], wishes: Wishes, command: Observe, observation: Observation
+    row: Row,
+    nodes: Mapping[NodeName, NodeRow],
+    transaction: Transaction,
+    command: Observe,
+    observation: Observation,
 ) -> None:
     """Of what runs everywhere, the end of the last instance and the start of the first count as words."""
     node, was_up, was_gone = command.node, row.is_seen_up, row.is_seen_gone
-    if observation.deed is not None:
-        row.deeds[node] = observation.deed
+    if observation.oneshot_result is not None:
+        row.oneshot_results[node] = observation.oneshot_result
     elif node not in row.observed or observation.active in UP_STATES or observation.active == "failed":
-        row.deeds.pop(node, None)  # not for "inactive": a new agent knows no more than that
+        row.oneshot_results.pop(node, None)  # not for "inactive": a new agent knows no more than that
     row.observed[node] = observation.active
     if row.spec is None or row.spec.is_exclusive:
         if row.is_seen_up and not was_up:
-            wishes.serves(row)
+            transaction.serves(row)
         return
     # That an instance is up which is about to be stopped must not release what that stop holds.
     is_behind = command.applied is not None and command.applied < row.revision
@@ -136,56 +143,56 @@ def _note(
     is_known = node in row.stopping  # what that stop has held may have been started since
     is_orderly = observation.active != "failed" and node in nodes and _was_heard(nodes[node], row)
     if is_known and not is_orderly:
-        wishes.vanished(row)
+        transaction.vanished(row)
     row.take_stopped()
     if row.is_seen_up and not was_up and not is_going:
-        wishes.came_up(row)
+        transaction.came_up(row)
     elif was_up and not row.is_seen_up and observation.is_stopped and not is_known:
-        wishes.stopped_along(row)
+        transaction.stopped_along(row)
     if row.is_seen_gone and not was_gone:
-        wishes.took_along(row, was_up=was_up)  # nobody but an administrator starts it again
+        transaction.took_along(row, was_up=was_up)  # nobody but an administrator starts it again
 
 
-def _count_deeds(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
+def _count_oneshot_results(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
     """One instance that has done its work is enough, as one that is up would be; skipped must be all.
 
     A condition may be there to choose the nodes on which a service runs.
     """
-    spec, done = row.spec, [node for node in row.deeds if row.is_done_on(node)]
+    spec, done = row.spec, [node for node in row.oneshot_results if row.is_done_on(node)]
     row.done_for = None
     if spec is not None and not spec.is_exclusive and row.is_wanted and done:
         due = (name for name in row.reports if nodes[name].may_be_granted and not barred(spec, nodes[name]))
-        if any(not row.deeds[node].was_skipped for node in done) or all(map(row.is_done_on, due)):
+        if any(not row.oneshot_results[node].was_skipped for node in done) or all(map(row.is_done_on, due)):
             row.done_for = row.revision
 
 
-def turn_holder(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> UnitName | None:
+def start_lock_holder(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> UnitName | None:
     """Name a unit that is starting, and with which another one must not start."""
     others = edges.serialized.get(unit, ())
-    return next((name for name in others if name in rows and has_turn(rows[name])), None)
+    return next((name for name in others if name in rows and has_start_lock(rows[name])), None)
 
 
-def has_turn(row: Row) -> bool:
+def has_start_lock(row: Row) -> bool:
     """Whether a unit may be starting at this moment."""
-    return any(is_turn_of(row, grant) for grant in row.grants.values())
+    return any(is_start_lock_of(row, grant) for grant in row.grants.values())
 
 
-def is_turn_of(row: Row, grant: Grant) -> bool:
+def is_start_lock_of(row: Row, grant: Grant) -> bool:
     """Whether an instance may be starting; those that one plan has placed have the same epoch."""
-    return row.turns.get(grant.node) == grant.epoch
+    return row.start_locks.get(grant.node) == grant.epoch
 
 
-def take_or_end(rows: Mapping[UnitName, Row], edges: Edges, turn: Turn) -> str:
+def take_or_end(rows: Mapping[UnitName, Row], edges: Edges, turn: StartLock) -> str:
     """Give a turn, or take it back; return why not."""
     row = rows.get(turn.unit)
     grant = row.grant_on(turn.node) if row is not None else None
     if row is None or grant is None or grant.epoch != turn.epoch:
         return f"'{turn.node}' does not hold epoch {turn.epoch} of '{turn.unit}'"
-    other = turn_holder(rows, edges, turn.unit)
+    other = start_lock_holder(rows, edges, turn.unit)
     if not turn.is_over and other is not None:
         return f"'{other}' is starting"
-    staying = (one for one in row.grants.values() if one.node != turn.node and is_turn_of(row, one))
-    row.turns = {one.node: one.epoch for one in staying}
+    staying = (one for one in row.grants.values() if one.node != turn.node and is_start_lock_of(row, one))
+    row.start_locks = {one.node: one.epoch for one in staying}
     if not turn.is_over:
-        row.turns[turn.node] = turn.epoch
+        row.start_locks[turn.node] = turn.epoch
     return ""

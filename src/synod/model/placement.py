@@ -89,7 +89,7 @@ def _check(attribute: str) -> None:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Company:
+class Affinity:
     """A unit, and the points that the nodes on which it is have more, or less.
 
     Raises:

@@ -15,16 +15,16 @@ Law 6: with OnNodeShutdown=wait a unit stays down while the node that was shut d
 from collections.abc import Iterable, Mapping
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import Ending, ForgetFailures, NodeState, Release, RoleWish
-from synod.model.rows import Failure, Grant, NodeRow, Row, Setback, barred
+from synod.model.commands import ForgetFailures, NodeState, Release, RequestedRole, StopReason
+from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row, barred
 from synod.model.spec import Reaction
-from synod.model.spec_index import SpecBook
+from synod.model.spec_index import SpecIndex
 
 
 def note_failure(
     row: Row,
     nodes: Mapping[NodeName, NodeRow],
-    specs: SpecBook,
+    specs: SpecIndex,
     release: Release,
     *,
     is_upheld: bool = False,
@@ -33,18 +33,18 @@ def note_failure(
 
     What is upheld is tried again however it ended (Upholds=).
     """
-    spec, has_failed = row.spec, release.ending is Ending.FAILED
+    spec, has_failed = row.spec, release.ending is StopReason.FAILED
     is_recovered = (row.has_been_up or is_upheld) and spec is not None and spec.failure_limit > 0
     is_a_case = spec is not None and spec.when_failed is Reaction.RECOVER if has_failed else is_upheld
     if is_a_case and is_recovered:
-        before = row.setbacks.get(release.node)
+        before = row.fail_counts.get(release.node)
         count = before.count + 1 if before is not None else 1
-        row.setbacks[release.node] = Setback(count=count, reason=release.reason)
-        if any(not row.is_given_up_on(node) for node in refuges(row, nodes, specs)):
+        row.fail_counts[release.node] = FailCount(count=count, reason=release.reason)
+        if any(not row.is_given_up_on(node) for node in eligible_nodes(row, nodes, specs)):
             return
     row.failure = Failure(
         node=release.node, ending=release.ending, reason=release.reason, was_skipped=release.was_skipped,
-        is_done=release.ending is Ending.FINISHED and (release.has_worked or release.was_skipped),
+        is_done=release.ending is StopReason.FINISHED and (release.has_worked or release.was_skipped),
     )  # fmt: skip
 
 
@@ -64,9 +64,9 @@ def ask_again(
         needed = tuple(name for name in needed if name in spec.colocate_with)
     for name in needed:
         other = rows.get(name)
-        if other is not None and other.is_done and not (is_moved and other.deeds):
+        if other is not None and other.is_done and not (is_moved and other.oneshot_results):
             other.failure, other.revision = None, index
-            if other.deeds:
+            if other.oneshot_results:
                 other.forget_ends()
             found += (name, *ask_again(rows, other, index))
     return found
@@ -74,10 +74,10 @@ def ask_again(
 
 def forget(row: Row | None, command: ForgetFailures) -> str:
     """Forget failures that are too old; return why not."""
-    setback = row.setbacks.get(command.node) if row is not None else None
-    if row is None or setback is None or setback.count != command.count:
+    fail_count = row.fail_counts.get(command.node) if row is not None else None
+    if row is None or fail_count is None or fail_count.count != command.count:
         return f"'{command.unit}' did not fail {command.count} times on '{command.node}'"
-    del row.setbacks[command.node]
+    del row.fail_counts[command.node]
     return ""
 
 
@@ -97,7 +97,7 @@ def is_held_up(row: Row, nodes: Mapping[NodeName, NodeRow]) -> bool:
     """Whether another start would change where or when a wanted unit starts."""
     if row.grants:
         return any(_waits_for(row, nodes[grant.node]) for grant in row.grants.values())
-    return bool(row.setbacks) or row.awaited is not None
+    return bool(row.fail_counts) or row.awaited is not None
 
 
 def give_up_waiting(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
@@ -135,7 +135,7 @@ def pause(rows: Mapping[UnitName, Row], *, is_paused: bool, index: int) -> tuple
     return tuple(rows)
 
 
-def refuges(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecBook) -> list[NodeName]:
+def eligible_nodes(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecIndex) -> list[NodeName]:
     """List the nodes that may run a unit sooner or later, whatever their state is now."""
     spec = row.spec
     if spec is None:
@@ -145,6 +145,6 @@ def refuges(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecBook) -> lis
         for name, text in row.reports.items()
         if specs.is_same(text, spec)
         and nodes[name].state is not NodeState.LEFT
-        and nodes[name].role is not RoleWish.WITNESS
+        and nodes[name].role is not RequestedRole.WITNESS
         and not barred(spec, nodes[name])
     ]

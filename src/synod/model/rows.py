@@ -14,7 +14,15 @@ from synod.model.attributes import (
     is_attribute_name,
     is_attribute_value,
 )
-from synod.model.commands import Deed, Desired, Ending, GrantOrder, NodeState, RoleWish, SetNode
+from synod.model.commands import (
+    Desired,
+    NewGrant,
+    NodeState,
+    OneshotResult,
+    RequestedRole,
+    SetNode,
+    StopReason,
+)
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
@@ -40,7 +48,7 @@ class Failure:
     """Why a wanted unit is not granted again before somebody asks for it."""
 
     node: NodeName
-    ending: Ending
+    ending: StopReason
     reason: str
     was_skipped: bool = False
     """Whether it never ran, for a condition of its own did not hold there."""
@@ -51,7 +59,7 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Setback:
+class FailCount:
     """Failures of a unit on one node that are recent enough to count."""
 
     count: int
@@ -77,7 +85,7 @@ class Row:
     failure: Failure | None = None
     has_been_up: bool = False
     """Whether it was active since somebody asked for it: a start that fails before that is not recovered."""
-    setbacks: dict[NodeName, Setback] = field(default_factory=dict)
+    fail_counts: dict[NodeName, FailCount] = field(default_factory=dict)
     homes: dict[int, NodeName] = field(default_factory=dict)
     """Where each instance was granted last: it stays there if it can."""
     observed: dict[NodeName, str] = field(default_factory=dict)
@@ -87,11 +95,11 @@ class Row:
 
     kept: int | None = None
     """How many copies were granted in place while nobody has asked for the unit: no more are started."""
-    held: dict[UnitName, int] = field(default_factory=dict)
+    stopped_with: dict[UnitName, int] = field(default_factory=dict)
     """Units with which it went down, and the last word on each then: with their start it comes back."""
     causes: tuple[UnitName, ...] = ()
     """Whose ends led to its start, the last one last; nobody's when somebody asked for it."""
-    turns: dict[NodeName, Epoch] = field(default_factory=dict)
+    start_locks: dict[NodeName, Epoch] = field(default_factory=dict)
     """The grants under which it may start while those wait that must not start with it."""
     may_fail_back: bool = False
     """Whether a node has come back since it was placed and annotated (Failback=yes)."""
@@ -101,7 +109,7 @@ class Row:
     """Whether the whole cluster is left to administrators."""
     awaited: NodeName | None = None
     """The node that was shut down under it, and for which it stays down (OnNodeShutdown=wait)."""
-    deeds: dict[NodeName, Deed] = field(default_factory=dict)
+    oneshot_results: dict[NodeName, OneshotResult] = field(default_factory=dict)
     """Of what runs everywhere: where it has done its work, or was skipped, since it was asked for."""
     done_for: int | None = None
     """The revision for which those are enough."""
@@ -111,10 +119,10 @@ class Row:
     def copy(self) -> "Row":
         """Return a row that shares nothing with this one that can be changed."""
         return replace(
-            self, reports=dict(self.reports), grants=dict(self.grants), setbacks=dict(self.setbacks),
+            self, reports=dict(self.reports), grants=dict(self.grants), fail_counts=dict(self.fail_counts),
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
-            held=dict(self.held), lacks=dict(self.lacks), deeds=dict(self.deeds),
-            stopping=dict(self.stopping), turns=dict(self.turns),
+            stopped_with=dict(self.stopped_with), lacks=dict(self.lacks), oneshot_results=dict(self.oneshot_results),
+            stopping=dict(self.stopping), start_locks=dict(self.start_locks),
         )  # fmt: skip
 
     @property
@@ -134,7 +142,11 @@ class Row:
 
     def is_done_on(self, node: NodeName) -> bool:
         """Whether a node's instance of what runs everywhere is done for the last word."""
-        return node in self.deeds and self.deeds[node].revision == self.revision and self.has_ended_on(node)
+        return (
+            node in self.oneshot_results
+            and self.oneshot_results[node].revision == self.revision
+            and self.has_ended_on(node)
+        )
 
     @property
     def is_due(self) -> bool:
@@ -194,14 +206,16 @@ class Row:
         down = [node for node in self.stopping if self.observed.get(node) not in UP_STATES]
         return [self.stopping.pop(node) for node in down]
 
-    def lose(self, grant: Grant, ending: Ending, reason: str) -> None:
+    def lose(self, grant: Grant, ending: StopReason, reason: str) -> None:
         """Take a grant of which nothing runs any more.
 
         What is left alone then stays down until somebody starts it, unless it is on its way elsewhere.
         """
         del self.grants[grant.instance]
-        for heir in [heir for heir in self.grants.values() if heir.relieves == grant.instance]:
-            self.grants[heir.instance] = replace(heir, relieves=None)
+        for successor in [
+            successor for successor in self.grants.values() if successor.relieves == grant.instance
+        ]:
+            self.grants[successor.instance] = replace(successor, relieves=None)
             self.homes.pop(grant.instance, None)
         if self.is_left_alone and self.is_wanted and not grant.is_revoked:
             is_managed = self.spec is not None and self.spec.is_managed
@@ -209,7 +223,7 @@ class Row:
                 node=grant.node, ending=ending, reason=reason, ends_with_pause=is_managed
             )
 
-    def grant(self, order: GrantOrder, index: int) -> None:
+    def grant(self, order: NewGrant, index: int) -> None:
         """Give an instance to a node; what runs there already is wanted, since somebody has started it."""
         self.grants[order.instance] = Grant(
             instance=order.instance, node=order.node, epoch=Epoch(index), relieves=order.relieves
@@ -235,17 +249,19 @@ class Row:
 
     def relief(self, grant: Grant) -> Grant | None:
         """Return the grant that is to relieve another one."""
-        return next((heir for heir in self.grants.values() if heir.relieves == grant.instance), None)
+        return next(
+            (successor for successor in self.grants.values() if successor.relieves == grant.instance), None
+        )
 
     def forget_ends(self) -> None:
         """Forget where it is down, so that its nodes say so again."""
         self.observed = {node: active for node, active in self.observed.items() if active not in DOWN_STATES}
-        self.deeds = {}
+        self.oneshot_results = {}
 
     def forget_node(self, node: NodeName) -> None:
         """Forget what a node has said that is no member any more."""
         self.observed.pop(node, None)
-        self.deeds.pop(node, None)
+        self.oneshot_results.pop(node, None)
         self.stopping.pop(node, None)
 
     def grant_on(self, node: NodeName) -> Grant | None:
@@ -254,9 +270,9 @@ class Row:
 
     def is_given_up_on(self, node: NodeName) -> bool:
         """Whether it failed there as often as FailureLimit= allows."""
-        setback = self.setbacks.get(node)
+        fail_count = self.fail_counts.get(node)
         limit = self.spec.failure_limit if self.spec is not None else 0
-        return setback is not None and 0 < limit <= setback.count
+        return fail_count is not None and 0 < limit <= fail_count.count
 
 
 @dataclass(slots=True, kw_only=True)
@@ -267,14 +283,14 @@ class NodeRow:
     address: str
     port: int
     fingerprint: str
-    role: RoleWish = RoleWish.AUTOMATIC
+    role: RequestedRole = RequestedRole.AUTOMATIC
     state: NodeState = NodeState.UNMANAGED
     boot: str = ""
     """Incarnation that the node itself last reported; grants of another one are void."""
     since: int = 0
     """Index of the last word on the node's state."""
     is_drained: bool = False
-    has_fuse: bool = False
+    has_watchdog: bool = False
     """Whether this incarnation resets itself when its lease runs out."""
     fences: tuple[NodeName, ...] = ()
     """Nodes that this one could fence."""
@@ -288,15 +304,17 @@ class NodeRow:
     def take_word(self, command: SetNode) -> None:
         """Note what the node says of its incarnation, its fuse and its lease."""
         if command.boot != self.boot:
-            self.boot, self.has_fuse, self.lease_usec = command.boot, True, LEASE_USEC
-        if command.has_fuse is not None:
-            self.has_fuse = command.has_fuse
+            self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
+        if command.has_watchdog is not None:
+            self.has_watchdog = command.has_watchdog
         self.lease_usec = max(self.lease_usec, command.lease_usec)
 
     @property
     def may_be_granted(self) -> bool:
         """Whether new grants may go to this node."""
-        return self.state is NodeState.ONLINE and not self.is_drained and self.role is not RoleWish.WITNESS
+        return (
+            self.state is NodeState.ONLINE and not self.is_drained and self.role is not RequestedRole.WITNESS
+        )
 
     def is_same_boot(self, incarnation: str) -> bool:
         """Whether an incarnation follows this one without a reboot; it counts on after a "+" then."""
@@ -325,7 +343,7 @@ class NodeRow:
 
 def barred(spec: UnitSpec, node: NodeRow) -> str:
     """Say which key of the annotation, or what role, keeps a unit off a node for good; empty: none."""
-    if node.role is RoleWish.WITNESS:
+    if node.role is RequestedRole.WITNESS:
         return "a witness runs no units"
     if spec.nodes and node.name not in spec.nodes:
         return f"not in Nodes={' '.join(spec.nodes)}"

@@ -14,7 +14,7 @@ _NO_EPOCH: Final = Epoch(0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Memo:
+class SavedState:
     """How far a node is with one unit."""
 
     revision: int = 0
@@ -43,27 +43,27 @@ class Memo:
     """Of an instance: whether it was stopped, or found down, since the log has begun to hold it."""
 
 
-BLANK: Final = Memo()
+BLANK: Final = SavedState()
 
 
-def format_memo(memo: Memo) -> str:
+def format_saved_state(saved_state: SavedState) -> str:
     """Return lines of KEY=VALUE; the ending is the log's entry, in hexadecimal."""
-    ending = encode_command(memo.ending).hex() if memo.ending is not None else ""
-    overruled = " ".join(f"{cause}/{revision}" for cause, revision in memo.overruled)
+    ending = encode_command(saved_state.ending).hex() if saved_state.ending is not None else ""
+    overruled = " ".join(f"{cause}/{revision}" for cause, revision in saved_state.overruled)
     return (
-        f"revision={memo.revision}\ncause={memo.cause or ''}\nowed={memo.is_owed:d}\nending={ending}\n"
-        f"begun={memo.begun}\nsaid={memo.is_said:d}\nuntil={memo.until}\noverruled={overruled}\n"
-        f"held={memo.is_held:d}\n"
+        f"revision={saved_state.revision}\ncause={saved_state.cause or ''}\nowed={saved_state.is_owed:d}\nending={ending}\n"
+        f"begun={saved_state.begun}\nsaid={saved_state.is_said:d}\nuntil={saved_state.until}\noverruled={overruled}\n"
+        f"held={saved_state.is_held:d}\n"
     )
 
 
-def parse_memo(text: str) -> Memo:
+def parse_saved_state(text: str) -> SavedState:
     """Read what format_memo() wrote; what is missing or damaged says that nothing was done."""
     fields = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
     revision, cause, begun, until = (fields.get(key, "") for key in ("revision", "cause", "begun", "until"))
     if not revision.isdecimal():
         return BLANK
-    return Memo(
+    return SavedState(
         revision=int(revision),
         cause=UnitName(cause) if is_unit_name(cause) else None,
         is_owed=fields.get("owed") == "1",

@@ -21,19 +21,19 @@ from synod.model.attributes import Condition, Operator, Preference
 from synod.model.commands import (
     Alarm,
     Command,
-    Deed,
     Desired,
-    Ending,
     Fenced,
     NodeState,
+    OneshotResult,
     RemoveNode,
-    RoleWish,
+    RequestedRole,
     SetNode,
+    StopReason,
 )
-from synod.model.placement import Company, Share, Spread, Use
-from synod.model.rows import Failure, Grant, NodeRow, Row, Setback
+from synod.model.placement import Affinity, Share, Spread, Use
+from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
 from synod.model.spec import COMPANY, Reaction, UnitSpec
-from synod.model.spec_index import SpecBook
+from synod.model.spec_index import SpecIndex
 from synod.model.state import Change, ClusterState
 from synod.model.tickets import Ticket
 
@@ -49,8 +49,21 @@ _FACTS: Final = (
 _FIELDS: Final[dict[type, tuple[str, ...]]] = {
     record: tuple(field.name for field in fields(record))
     for record in (
-        Alarm, Company, Condition, Deed, Failure, Grant, NodeRow, Preference, Row, Setback, Share,
-        Spread, Ticket, UnitSpec, Use,
+        Alarm,
+        Affinity,
+        Condition,
+        OneshotResult,
+        Failure,
+        Grant,
+        NodeRow,
+        Preference,
+        Row,
+        FailCount,
+        Share,
+        Spread,
+        Ticket,
+        UnitSpec,
+        Use,
     )
 }
 _VALUES: Final[dict[type, Callable[[object], tuple[object, ...]]]] = {
@@ -61,10 +74,10 @@ _Record = TypeVar("_Record")
 
 def encode_state(state: ClusterState) -> bytes:
     """Return the bytes of a state."""
-    return Imager().encode(state)
+    return SnapshotEncoder().encode(state)
 
 
-class Imager:
+class SnapshotEncoder:
     """Makes the images of one state, and keeps the bytes of rows that do not change meanwhile."""
 
     def __init__(self) -> None:
@@ -92,7 +105,7 @@ class Imager:
         return b"".join((head, *(self._rows[unit] for unit in state.rows)))
 
 
-def decode_state(data: bytes, known: SpecBook | None = None) -> ClusterState:
+def decode_state(data: bytes, known: SpecIndex | None = None) -> ClusterState:
     """Read a state; raise MalformedError for anything else.
 
     Specs that are ``known``, from the state that this one takes the place of, are not built again: that is
@@ -121,7 +134,7 @@ _PACKER: Final = msgpack.Packer(default=lambda record: _VALUES[type(record)](rec
 """Reused, because a fresh one allocates a buffer of a megabyte."""
 
 
-def _row_out(row: Row, specs: SpecBook) -> tuple[object, ...]:
+def _row_out(row: Row, specs: SpecIndex) -> tuple[object, ...]:
     """Return a row's values: all specs by digest, and in the places of specs their numbers."""
     texts = tuple(dict.fromkeys(row.reports.values()))
     known = [(text, specs.get(text)) for text in texts]
@@ -157,7 +170,7 @@ def _make(record: type[_Record], values: Any, **others: object) -> _Record:
 
 def _node_in(values: Any) -> NodeRow:
     named = dict(zip(_FIELDS[NodeRow], values, strict=False))
-    return _make(NodeRow, values, role=RoleWish(named["role"]), state=NodeState(named["state"]))
+    return _make(NodeRow, values, role=RequestedRole(named["role"]), state=NodeState(named["state"]))
 
 
 def _spec_in(values: Any) -> UnitSpec:
@@ -173,7 +186,7 @@ def _spec_in(values: Any) -> UnitSpec:
     named["spread"] = tuple(_make(Spread, spread) for spread in named.get("spread", ()))
     named["when_failed"] = Reaction(named.get("when_failed", Reaction.RECOVER))
     for field in COMPANY:
-        named[field] = tuple(_make(Company, one) for one in named.get(field, ()))
+        named[field] = tuple(_make(Affinity, one) for one in named.get(field, ()))
     return UnitSpec(**named)
 
 
@@ -187,10 +200,19 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]]) -> Row:
     named["spec"] = specs[adopted][1] if adopted is not None else None
     named["reports"] = {node: specs[place][0] for node, place in named["reports"].items()}
     named["desired"] = Desired(desired) if desired is not None else None
-    named["failure"] = _make(Failure, failure, ending=Ending(failure[1])) if failure is not None else None
+    named["failure"] = (
+        _make(Failure, failure, ending=StopReason(failure[1])) if failure is not None else None
+    )
     named["grants"] = {instance: _make(Grant, grant) for instance, grant in named["grants"].items()}
-    named["setbacks"] = {node: _make(Setback, setback) for node, setback in named["setbacks"].items()}
-    named["deeds"] = {node: _make(Deed, deed) for node, deed in named.get("deeds", {}).items()}
-    if not isinstance(turn := named.get("turns"), dict):  # at first it was one epoch for all, or none
-        named["turns"] = {grant.node: turn for grant in named["grants"].values() if grant.epoch == turn}
+    named["fail_counts"] = {
+        node: _make(FailCount, fail_count) for node, fail_count in named["fail_counts"].items()
+    }
+    named["oneshot_results"] = {
+        node: _make(OneshotResult, oneshot_result)
+        for node, oneshot_result in named.get("oneshot_results", {}).items()
+    }
+    if not isinstance(turn := named.get("start_locks"), dict):  # at first it was one epoch for all, or none
+        named["start_locks"] = {
+            grant.node: turn for grant in named["grants"].values() if grant.epoch == turn
+        }
     return Row(**named)

@@ -14,7 +14,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_unit_name
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.attributes import INFINITY, Condition, Preference, check_score
-from synod.model.placement import Company, Share, Spread, Use
+from synod.model.placement import Affinity, Share, Spread, Use
 
 DEPENDENCY_TIMEOUT_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 FAILURE_EXPIRE_DEFAULT: Final = Usec(600 * USEC_PER_SEC)
@@ -105,8 +105,8 @@ class UnitSpec:
     """Of units that it names: which instances count, and how many it takes. Of others one is enough."""
     uses: tuple[Use, ...] = ()
     spread: tuple[Spread, ...] = ()
-    prefer_with: tuple[Company, ...] = ()
-    prefer_apart: tuple[Company, ...] = ()
+    prefer_with: tuple[Affinity, ...] = ()
+    prefer_apart: tuple[Affinity, ...] = ()
     is_managed: bool = True
     """Whether the cluster recovers, moves and stops it of its own accord."""
     fails_back: bool = False

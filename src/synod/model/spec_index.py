@@ -23,7 +23,7 @@ _ONE_WAY: Final = (
 
 
 @dataclass(slots=True)
-class SpecBook:
+class SpecIndex:
     """Specs by digest."""
 
     by_digest: dict[str, UnitSpec] = field(default_factory=dict)
@@ -91,7 +91,7 @@ class Edges:
     """Units that must not start while the key does, whoever of the two says so."""
     followed_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
     """Units that ColocateWith= the key."""
-    shunned_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
+    separated_from: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
     """Units that SeparateFrom= the key."""
     judged_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
     """Units that PreferWith= or PreferApart= the key."""
@@ -129,7 +129,7 @@ class Edges:
         entries += [(self.reloaded_with, name, spec.unit) for name in spec.reload_propagated_from]
         entries += [(self.reloaded_with, spec.unit, name) for name in spec.propagates_reload_to]
         entries += [(self.followed_by, name, spec.unit) for name in spec.colocate_with]
-        entries += [(self.shunned_by, name, spec.unit) for name in spec.separate_from]
+        entries += [(self.separated_from, name, spec.unit) for name in spec.separate_from]
         entries += [(self.judged_by, one.unit, spec.unit) for one in (*spec.prefer_with, *spec.prefer_apart)]
         for name in spec.after:
             entries += [(self.after, spec.unit, name), (self.before, name, spec.unit)]

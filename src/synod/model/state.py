@@ -24,12 +24,10 @@ from synod.model.commands import (
     Command,
     Desired,
     DrainNode,
-    Ending,
     Fenced,
     ForgetFailures,
-    Found,
     GiveUpWaiting,
-    Interruption,
+    InitCluster,
     Join,
     MoveUnit,
     NodeState,
@@ -43,12 +41,14 @@ from synod.model.commands import (
     ReportDevices,
     ReportSpecs,
     SetAttribute,
+    SetDesired,
     SetNode,
     SetProperty,
     SetTicket,
     SpecReport,
-    Turn,
-    Wish,
+    StartLock,
+    StopReason,
+    UnitExited,
 )
 from synod.model.grants import carry_out, give, observe, release, take_or_end, void
 from synod.model.recovery import (
@@ -60,9 +60,9 @@ from synod.model.recovery import (
     pause,
 )
 from synod.model.rows import NodeRow, Row, barred
-from synod.model.spec_index import Edges, SpecBook
+from synod.model.spec_index import Edges, SpecIndex
 from synod.model.tickets import Ticket, note_lacks, take_word
-from synod.model.transaction import Wishes, is_needed
+from synod.model.transaction import Transaction, is_needed
 
 ALARMS_MAX = 100
 """Alarms kept for status; older ones are in the journal."""
@@ -101,7 +101,7 @@ class ClusterState:
     successor: str = ""
     """Who keeps the log that has taken the place of this one, in which nothing takes effect any more."""
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
-    specs: SpecBook = field(default_factory=SpecBook)
+    specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
 
     def apply(self, command: Command, index: int) -> Change:
@@ -118,14 +118,14 @@ class ClusterState:
                 SetNode() | DrainNode() | SetAttribute() | RemoveNode() | ReportDevices() | ReportSpecs()
             ) if command.node not in self.nodes:
                 return Change(refusal=f"'{command.node}' is not a node of this cluster")
-            case Wish():
-                return self._wish(command, index)
+            case SetDesired():
+                return self._set_desired(command, index)
             case Plan():
                 return self._plan(command, index)
             case Release():
                 return self._release(command, index)
             case Observe():
-                return Change(units=observe(self.rows, self.nodes, self._wishes(index), command))
+                return Change(units=observe(self.rows, self.nodes, self._transaction(index), command))
             case ReportSpecs():
                 return self._report(command, index)
             case AdoptSpec():
@@ -146,7 +146,7 @@ class ClusterState:
             case Alarm():
                 self.alarms = [*self.alarms[-(ALARMS_MAX - 1) :], (index, command)]
                 return Change(units=(command.unit,))
-            case Found():
+            case InitCluster():
                 return self._found(command)
             case Fenced():
                 return self._fenced(command, index)
@@ -161,10 +161,10 @@ class ClusterState:
             case GiveUpWaiting():
                 units = [row for row in self.rows.values() if row.unit == command.unit]
                 return Change(units=tuple(give_up_waiting(units, command.node)))
-            case Turn():
+            case StartLock():
                 refusal = take_or_end(self.rows, self.edges, command)
                 return Change(refusal=refusal, units=() if refusal else (command.unit,))
-            case Interruption():
+            case UnitExited():
                 return self._interrupt(command, index)
             case SetTicket() | Pause() | SetProperty() | CloseLog():
                 return Change(units=self._hear(command, index))
@@ -188,7 +188,7 @@ class ClusterState:
                 self.successor = command.successor
                 return ()
 
-    def _found(self, command: Found) -> Change:
+    def _found(self, command: InitCluster) -> Change:
         if self.cluster_id:
             return Change(refusal=f"this is already the cluster '{self.cluster}'")
         self.cluster, self.cluster_id = command.cluster, command.cluster_id
@@ -293,11 +293,11 @@ class ClusterState:
         return units + [name for unit in units for name in self._ask_again(self.rows[unit], index)]
 
     def _ask_again(self, row: Row, index: int, *, is_moved: bool = False) -> list[UnitName]:
-        again, wishes = ask_again(self.rows, row, index, is_moved=is_moved), self._wishes(index)
-        wishes.vanished(row)
-        wishes.make_way(again)
-        wishes.settle()
-        return [*again, *wishes.touched]
+        again, transaction = ask_again(self.rows, row, index, is_moved=is_moved), self._transaction(index)
+        transaction.vanished(row)
+        transaction.make_way(again)
+        transaction.settle()
+        return [*again, *transaction.touched]
 
     # Specs
 
@@ -338,7 +338,7 @@ class ClusterState:
 
     # Wishes, plans and proofs
 
-    def _wish(self, command: Wish, index: int) -> Change:
+    def _set_desired(self, command: SetDesired, index: int) -> Change:
         row = self.rows.get(command.unit)
         if row is None or row.spec is None:
             return Change(refusal=self.absence(command.unit))
@@ -348,17 +348,17 @@ class ClusterState:
             return Change(refusal=f"somebody else changed what is wanted of '{command.unit}' meanwhile")
         if command.only_if_unneeded and is_needed(self.rows, self.edges, command.unit):
             return Change(refusal=f"'{command.unit}' is needed")
-        wishes = self._wishes(index)
+        transaction = self._transaction(index)
         if command.desired is Desired.STOPPED:
-            wishes.say_stop(command.unit, is_called_off=command.is_called_off)
-        elif refusal := wishes.start(command.unit, is_patient=command.only_if_absent):
+            transaction.say_stop(command.unit, is_canceled=command.is_canceled)
+        elif refusal := transaction.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
-        wishes.settle()
+        transaction.settle()
         granted = give(self.rows, command.grants if command.applied == self.applied else (), index)
-        return Change(units=tuple(dict.fromkeys((*wishes.touched, *granted))))
+        return Change(units=tuple(dict.fromkeys((*transaction.touched, *granted))))
 
-    def _wishes(self, index: int) -> Wishes:
-        return Wishes(self.rows, self.edges, index)
+    def _transaction(self, index: int) -> Transaction:
+        return Transaction(self.rows, self.edges, index)
 
     def _move(self, command: MoveUnit, index: int) -> Change:
         row = self.rows.get(command.unit)
@@ -370,7 +370,7 @@ class ClusterState:
         if obstacle:
             return Change(refusal=f"'{command.unit}' may not run on '{command.node}': {obstacle}")
         row.pin, row.revision = command.node if row.grant_on(command.node) is None else None, index
-        row.setbacks.pop(command.node, None)
+        row.fail_counts.pop(command.node, None)
         row.awaited = None
         return Change(units=(command.unit,))
 
@@ -387,25 +387,25 @@ class ClusterState:
                 refusal=f"'{command.node}' does not hold epoch {command.epoch} of '{command.unit}'"
             )
         release(row, grant, self.nodes[command.node], command)
-        wishes = self._wishes(index)
-        if row.desired is Desired.STARTED and command.ending is not Ending.STOPPED:
-            is_upheld = wishes.is_upheld(row.unit)
+        transaction = self._transaction(index)
+        if row.desired is Desired.STARTED and command.ending is not StopReason.STOPPED:
+            is_upheld = transaction.is_upheld(row.unit)
             note_failure(row, self.nodes, self.specs, command, is_upheld=is_upheld)
-        has_run = command.was_up or (command.ending is not Ending.STOPPED and not command.was_skipped)
-        wishes.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
-        wishes.settle()
+        has_run = command.was_up or (command.ending is not StopReason.STOPPED and not command.was_skipped)
+        transaction.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
+        transaction.settle()
         again = self._ask_again(row, index, is_moved=grant.is_revoked)
         self._readopt(row, index)  # the grant of a node that is going may have kept the old annotation
-        return Change(units=tuple(dict.fromkeys((command.unit, *again, *wishes.touched))))
+        return Change(units=tuple(dict.fromkeys((command.unit, *again, *transaction.touched))))
 
-    def _interrupt(self, command: Interruption, index: int) -> Change:
+    def _interrupt(self, command: UnitExited, index: int) -> Change:
         row = self.rows.get(command.unit)
         grant = row.grant_on(command.node) if row is not None else None
         if row is None or command.epoch != (grant.epoch if grant is not None else 0):
             return Change(refusal=f"'{command.unit}' has ended on '{command.node}'")
-        wishes = self._wishes(index)
-        wishes.went_down(row, has_failed=command.has_failed)
-        return Change(units=tuple(wishes.touched))
+        transaction = self._transaction(index)
+        transaction.went_down(row, has_failed=command.has_failed)
+        return Change(units=tuple(transaction.touched))
 
     # Questions
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Iterator,
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.model.commands import Desired, Ending
+from synod.model.commands import Desired, StopReason
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.spec_index import Edges
@@ -30,9 +30,9 @@ CIRCLES_MAX: Final = 5
 def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
     """Name a unit with which this one went down, and is to come back; ``but`` are items of Row.held."""
     row = rows.get(unit)
-    if row is None or not row.held:
+    if row is None or not row.stopped_with:
         return None
-    causes = (item for item in row.held.items() if item not in but)
+    causes = (item for item in row.stopped_with.items() if item not in but)
     return next((name for name, revision in causes if _is_still_down(rows[name], revision)), None)
 
 
@@ -81,10 +81,12 @@ def spared(rows: Rows, edges: Edges, units: Iterable[UnitName]) -> list[tuple[Ro
     """List what stands on units by way of a choice, with the stops that hold it and do not reach it now."""
     above = fall(rows, edges, units, lambda _: True, is_choosy=False)
     choosers = [row.unit for row in above if row.spec is not None and row.spec.requires_any]
-    held = [row for row in fall(rows, edges, choosers, lambda _: True, is_choosy=False) if row.held]
-    causes = dict.fromkeys(name for row in held for name in row.held if name in rows)
+    held = [row for row in fall(rows, edges, choosers, lambda _: True, is_choosy=False) if row.stopped_with]
+    causes = dict.fromkeys(name for row in held for name in row.stopped_with if name in rows)
     reached = {name: {row.unit for row in fall(rows, edges, [name], lambda _: True)} for name in causes}
-    return [(row, [name for name in row.held if row.unit not in reached.get(name, ())]) for row in held]
+    return [
+        (row, [name for name in row.stopped_with if row.unit not in reached.get(name, ())]) for row in held
+    ]
 
 
 def is_left_without(rows: Rows, user: Row, provider: Row, going: Container[UnitName] = ()) -> bool:
@@ -158,7 +160,7 @@ def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
     return any(row.is_wanted or row.grants or row.found or row.is_seen_alive for row in known)
 
 
-class Wishes:
+class Transaction:
     """The wishes of one entry; ``touched`` lists the units that they reached."""
 
     def __init__(self, rows: Rows, edges: Edges, index: int) -> None:
@@ -182,7 +184,7 @@ class Wishes:
             row = self._rows[name]
             row.has_been_up = row.has_been_up and row.is_wanted and bool(row.grants)
             row.desired, row.revision, row.failure = Desired.STARTED, self._index, None
-            row.setbacks, row.kept, row.held, row.causes = {}, None, {}, self._causes
+            row.fail_counts, row.kept, row.stopped_with, row.causes = {}, None, {}, self._causes
             row.awaited = None
             if row.spec is not None and not row.spec.is_exclusive:
                 row.forget_ends()
@@ -197,7 +199,7 @@ class Wishes:
             if any(other in units for other in row.stopping.values()):
                 row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
                 self.touched[row.unit] = None
-            self._release(row, [other for other in row.held if other in units])
+            self._release(row, [other for other in row.stopped_with if other in units])
         self._spare(units)
 
     def _spare(self, units: Iterable[UnitName]) -> None:
@@ -207,34 +209,36 @@ class Wishes:
 
     def _release(self, row: Row, causes: list[UnitName]) -> None:
         if causes:
-            row.held = {other: revision for other, revision in row.held.items() if other not in causes}
+            row.stopped_with = {
+                other: revision for other, revision in row.stopped_with.items() if other not in causes
+            }
             self.touched[row.unit] = None
             self._uphold_anew(row)
 
     def make_way(self, units: Iterable[UnitName]) -> None:
         """Stop what conflicts with units that are to start."""
-        for rival in [rival for name in units for rival in self._rivals(name)]:
-            self.stop(rival)
+        for conflicting in [conflicting for name in units for conflicting in self._conflicts(name)]:
+            self.stop(conflicting)
 
-    def say_stop(self, unit: UnitName, *, is_called_off: bool) -> None:
+    def say_stop(self, unit: UnitName, *, is_canceled: bool) -> None:
         """Stop a unit on somebody's word: PID 1 carries out that job even if the unit is down.
 
         What requires one that has ended, or has yet to be recovered, has run on. No barrier will stop that
         now, so it is held; and anew by a second stop, for its node may not have heard of the first.
         """
         row = self._rows[unit]
-        left = [one.unit for one in self._needing(row) if row.has_ended or unit in one.held]
-        self.stop(unit, is_called_off=is_called_off)
-        if not is_called_off:
+        left = [one.unit for one in self._needing(row) if row.has_ended or unit in one.stopped_with]
+        self.stop(unit, is_canceled=is_canceled)
+        if not is_canceled:
             self._hold((*left, *self._outliving(row)), row)
 
-    def stop(self, unit: UnitName, *, is_called_off: bool = False) -> None:
+    def stop(self, unit: UnitName, *, is_canceled: bool = False) -> None:
         """Want a unit down, and hold what goes down with it, unless only a start is called off."""
         row = self._rows[unit]
         row.desired, row.revision, row.failure, row.pin = Desired.STOPPED, self._index, None, None
-        row.has_been_up, row.setbacks, row.kept, row.held, row.awaited = False, {}, None, {}, None
+        row.has_been_up, row.fail_counts, row.kept, row.stopped_with, row.awaited = False, {}, None, {}, None
         self.touched[unit] = None
-        if not is_called_off:
+        if not is_canceled:
             self.stopped_along(row)
             self._note_stopping(row)
         self._loosen(row)
@@ -258,11 +262,11 @@ class Wishes:
         if row.spec is not None:
             self._summon(row, row.spec.on_failure if has_failed else row.spec.on_success)
 
-    def ended(self, row: Row, ending: Ending, *, has_run: bool, is_unclean: bool) -> None:
+    def ended(self, row: Row, ending: StopReason, *, has_run: bool, is_unclean: bool) -> None:
         """Draw the conclusions from the end of an instance, which has no grant any more."""
-        if (has_run or is_unclean) and (ending is not Ending.STOPPED or row.desired is Desired.STOPPED):
-            self.went_down(row, has_failed=ending is Ending.FAILED or is_unclean)
-        if row.failure is not None and ending is Ending.FAILED and row.ends_when_failed:
+        if (has_run or is_unclean) and (ending is not StopReason.STOPPED or row.desired is Desired.STOPPED):
+            self.went_down(row, has_failed=ending is StopReason.FAILED or is_unclean)
+        if row.failure is not None and ending is StopReason.FAILED and row.ends_when_failed:
             failure = row.failure
             self.stop(row.unit)
             row.failure = failure
@@ -320,8 +324,8 @@ class Wishes:
         upholders = self._edges.upheld_by.get(unit, ())
         if self._rows[unit].is_left_alone or not any(map(self._is_under_way, upholders)):
             return False
-        rivals = (name for other in self._reach(unit, {}) for name in self._rivals(other))
-        return all(self._rows[name].desired is Desired.STOPPED for name in rivals)
+        conflicts = (name for other in self._reach(unit, {}) for name in self._conflicts(other))
+        return all(self._rows[name].desired is Desired.STOPPED for name in conflicts)
 
     # What a start reaches
 
@@ -433,7 +437,7 @@ class Wishes:
             if row is None or row.spec is None or name == by.unit:
                 continue
             if row.is_wanted or not row.spec.is_exclusive:  # an instance may run whatever was said
-                row.held[by.unit] = by.revision
+                row.stopped_with[by.unit] = by.revision
                 self.touched[name] = None
 
     # Who hangs on whom
@@ -441,7 +445,7 @@ class Wishes:
     def _summon(self, row: Row, names: tuple[UnitName, ...]) -> None:
         """Start what a unit's end asks for, unless the two have been at it for too long."""
         before, path = self._causes, (*row.causes, row.unit)
-        if names and (command := self._felled_by(row)) is not None:
+        if names and (command := self._stopped_by(row)) is not None:
             # It comes back without a word of its own: the circle, if it is one, leads through that command.
             path = (*command.causes, *names, row.unit)
         if path.count(row.unit) > CIRCLES_MAX:
@@ -453,16 +457,16 @@ class Wishes:
                 self.start(name)
         self._causes = before
 
-    def _felled_by(self, row: Row) -> Row | None:
+    def _stopped_by(self, row: Row) -> Row | None:
         """Return a unit that has done its work, and whose end took this one down, or what it needs."""
         holders = [holder(self._rows, name) for name in pulled_in(self._rows, row.unit)]
         return next((self._rows[name] for name in holders if name and self._rows[name].is_done), None)
 
     def _loosen(self, row: Row) -> None:
         """Look later at a unit that is not wanted any more, at its providers, and at who may run now."""
-        spec, rivals = row.spec, self._edges.conflicts.get(row.unit, ())
+        spec, conflicts = row.spec, self._edges.conflicts.get(row.unit, ())
         providers = (*spec.pulled_in, *spec.requisite) if spec is not None else ()
-        self._loose |= dict.fromkeys((row.unit, *providers, *rivals))
+        self._loose |= dict.fromkeys((row.unit, *providers, *conflicts))
 
     def _uphold_anew(self, row: Row) -> None:
         """Look later at what a unit upholds that is back, if that was stopped while it was down."""
@@ -470,7 +474,7 @@ class Wishes:
         stopped = (one for one in upheld if one is not None and one.desired is Desired.STOPPED)
         self._loose |= {one.unit: None for one in stopped if not one.is_seen_alive}
 
-    def _rivals(self, unit: UnitName) -> list[UnitName]:
+    def _conflicts(self, unit: UnitName) -> list[UnitName]:
         """List the units that conflict with one and run, or are to.
 
         What runs everywhere may have been started on a node since it was stopped in the log.

@@ -104,7 +104,7 @@ def mirror_of(unit: UnitName) -> UnitName:
 
 
 def bound_of(unit: UnitName) -> UnitName:
-    """Name the target that follows a provider for BindsTo= dependants."""
+    """Name the target that follows a provider for BindsTo= dependents."""
     return UnitName(f"synod-bound@{unit}.target")
 
 
@@ -114,11 +114,11 @@ def gate_of(unit: UnitName) -> UnitName:
 
 
 def hold_of(unit: UnitName) -> UnitName:
-    """Name the service whose stop job delays that of the unit until its dependants are down."""
+    """Name the service whose stop job delays that of the unit until its dependents are down."""
     return UnitName(f"synod-hold@{unit}.service")
 
 
-def due_of(unit: UnitName) -> UnitName:
+def pending_of(unit: UnitName) -> UnitName:
     """Name the target that a stop job of the unit takes down while that waits to be started."""
     return UnitName(f"synod-due@{unit}.target")
 

@@ -180,7 +180,7 @@ class JoinService:
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class Wish:
+class JoinParameters:
     """What a node asks for when it joins."""
 
     token: Token
@@ -192,17 +192,17 @@ class Wish:
 async def join(
     host: str,
     port: int,
-    wish: Wish,
+    parameters: JoinParameters,
     *,
     reach: Usec = REACH_USEC,
-    patience: Usec = JOIN_USEC,
+    timeout_usec: Usec = JOIN_USEC,
     now: datetime.datetime | None = None,
 ) -> JoinReply:
     """Return what makes this node a member of the cluster that the member at ``host`` belongs to.
 
     Raises SynodError with one line: when nobody is reached within ``reach``, when it is somebody else than a
     member of the token's cluster, when the cluster refuses (with its words and exit status), and
-    IndefiniteError when it does not answer within ``patience`` although it may have agreed.
+    IndefiniteError when it does not answer within ``timeout_usec`` although it may have agreed.
     """
     place = f"{host} port {port}"
     async with contextlib.AsyncExitStack() as stack:
@@ -212,12 +212,12 @@ async def join(
                 greeting = await _hear_greeting(reader, place)
         except TimeoutError:
             raise SynodError(f"no answer from {place}{_HINT}") from None
-        _check_cluster(greeting, wish.token, writer.get_extra_info("ssl_object"), place, now)
-        answer = await _ask(reader, writer, wish.request, patience, place)
+        _check_cluster(greeting, parameters.token, writer.get_extra_info("ssl_object"), place, now)
+        answer = await _ask(reader, writer, parameters.request, timeout_usec, place)
     if isinstance(answer, JoinRefusal):
         kind = _REASONS.get(answer.exit_status, RefusedError)
         raise kind(answer.text)
-    _check_reply(answer, greeting, wish, place)
+    _check_reply(answer, greeting, parameters, place)
     return answer
 
 
@@ -283,12 +283,12 @@ async def _ask(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     request: JoinRequest,
-    patience: Usec,
+    timeout_usec: Usec,
     place: str,
 ) -> JoinReply | JoinRefusal:
     unknown = IndefiniteError(f"{place} did not answer, but may have agreed; run the same command again")
     try:
-        async with asyncio.timeout(patience / USEC_PER_SEC):
+        async with asyncio.timeout(timeout_usec / USEC_PER_SEC):
             writer.write(_frame(NODE_CODEC, request))
             await writer.drain()
             answer = MEMBER_CODEC.decode(await _read_frame(reader, JOIN_BYTES_MAX))
@@ -299,11 +299,11 @@ async def _ask(
     return answer
 
 
-def _check_reply(reply: JoinReply, greeting: Greeting, wish: Wish, place: str) -> None:
+def _check_reply(reply: JoinReply, greeting: Greeting, parameters: JoinParameters, place: str) -> None:
     try:
-        verify_peer(reply.certificate_pem, greeting.authority_pem, expected=wish.request.node)
+        verify_peer(reply.certificate_pem, greeting.authority_pem, expected=parameters.request.node)
         is_whole = reply.authority_pem == greeting.authority_pem and matches_key(
-            reply.certificate_pem, wish.key_pem
+            reply.certificate_pem, parameters.key_pem
         )
     except PeerError:
         is_whole = False

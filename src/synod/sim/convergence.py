@@ -5,18 +5,18 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.dependencies.start_check import Prospect
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.dependencies.start_check import Outlook
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.node import Node
 from synod.engine.protocol.requests import Drain, PauseAll
 from synod.model import adoption
 from synod.model.commands import Desired
-from synod.model.grants import has_turn
+from synod.model.grants import has_start_lock
 from synod.model.placement import Share
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.transaction import Wishes, holder
+from synod.model.transaction import Transaction, holder
 from synod.model.unit_state import UP_STATES
 from synod.sim.checks.base import has_share, is_active
 from synod.sim.core.violation import StuckError, ViolationError
@@ -114,16 +114,18 @@ def unrest(world: World) -> list[str]:
             return [f"the agent of {machine.name} stands still"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
-        if is_active(machine, FUSE) and not _needs_fuse(machine.agent.node):
+        if is_active(machine, WATCHDOG) and not _needs_watchdog(machine.agent.node):
             return [f"the fuse of {machine.name} burns for nothing"]
     reasons = (_unrest_of(world, node, unit) or _untold(world, row) for unit, row in node.state.rows.items())
     return [reason for reason in reasons if reason]
 
 
-def _needs_fuse(node: Node) -> bool:
+def _needs_watchdog(node: Node) -> bool:
     """Whether a node has anything exclusive: else a loss of quorum must not reset it."""
-    desk = node.desk
-    return bool(desk.is_doomed or any(desk.is_exclusive(unit) for unit in (*node.charges, *desk.awake)))
+    view = node.view
+    return bool(
+        view.is_self_fencing or any(view.is_exclusive(unit) for unit in (*node.charges, *view.awake))
+    )
 
 
 def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
@@ -142,17 +144,17 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
         if row.desired is not Desired.STARTED and granted:
             return f"{unit} is not wanted and granted to {granted}"
     if row.is_wanted:
-        verdict = node.judge.verdict(unit)
-        if verdict.prospect is Prospect.WAITING and not _hangs(world, node, unit):
-            return f"{unit} is waiting: {verdict.text}"
-        if row.spec.is_exclusive and verdict.prospect is Prospect.UP and not running:
+        result = node.start_check.evaluate(unit)
+        if result.outlook is Outlook.WAITING and not _hangs(world, node, unit):
+            return f"{unit} is waiting: {result.text}"
+        if row.spec.is_exclusive and result.outlook is Outlook.UP and not running:
             return f"{unit} is said to be up and is not"
     return ""
 
 
 def _untold(world: World, row: Row) -> str:
     """Say where the log is wrong about a turn, or about what runs everywhere: others go by it."""
-    if has_turn(row):
+    if has_start_lock(row):
         return f"{row.unit} keeps its turn to start"
     names = row.reports if row.spec is not None and not row.spec.is_exclusive else ()
     for name in names:
@@ -184,8 +186,8 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     names = (*row.spec.needed, *row.spec.colocate_with)
     # What is stopped for the whole cluster, and was started on another node alone, is not followed there.
     # What is left alone goes nowhere else for the sake of one that somebody has stopped on its node.
-    is_stuck = row.is_left_alone or all(node.judge.places.refusals(unit).values())
-    stopped = [name for name in names if node.desk.row(name).desired is Desired.STOPPED]
+    is_stuck = row.is_left_alone or all(node.start_check.places.refusals(unit).values())
+    stopped = [name for name in names if node.view.row(name).desired is Desired.STOPPED]
     if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
         return True
     return any(_hangs(world, node, name, (*seen, unit)) for name in names)
@@ -193,26 +195,26 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
 
 def _is_out(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
     """Whether one of a choice cannot come up, or was left out of the start because its own is refused."""
-    if node.judge.verdict(unit).prospect is Prospect.HOPELESS or _hangs(world, node, unit, seen):
+    if node.start_check.evaluate(unit).outlook is Outlook.UNSATISFIABLE or _hangs(world, node, unit, seen):
         return True
     state = world.log.replay()  # a copy, on which the start is tried
-    is_unasked = not node.desk.row(unit).is_wanted
-    return is_unasked and bool(Wishes(state.rows, state.edges, state.applied).start(unit))
+    is_unasked = not node.view.row(unit).is_wanted
+    return is_unasked and bool(Transaction(state.rows, state.edges, state.applied).start(unit))
 
 
 def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
     """Whether the instances that a unit asks for are not there, and the cluster has no more to place."""
-    row = node.desk.row(share.unit)
+    row = node.view.row(share.unit)
     if row.spec is None or has_share(world.machines, spec, share.unit):
         return False
     is_full = row.spec.instances is None or len(row.grants) >= (row.kept or row.spec.instances)
-    refusals = node.judge.places.refusals(share.unit)
+    refusals = node.start_check.places.refusals(share.unit)
     return is_full or not row.is_wanted or all(text or row.grant_on(name) for name, text in refusals.items())
 
 
 def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:
     """Whether no node had a provider when a unit was asked for: an annotation alone starts nothing."""
-    if not row.is_wanted or node.desk.row(provider).desired is not None:
+    if not row.is_wanted or node.view.row(provider).desired is not None:
         return False
     then = world.log.replay(row.revision).rows.get(provider)
     return then is None or then.spec is None

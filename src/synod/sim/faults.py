@@ -13,11 +13,11 @@ from synod.engine.protocol.requests import (
     Drain,
     MoveTo,
     PauseAll,
+    PropertyRequest,
     RestartUnits,
-    SayProperty,
-    SayTicket,
     StartUnits,
     StopUnits,
+    TicketRequest,
 )
 from synod.model.attributes import PROPERTIES, STRATEGY
 from synod.model.commands import TicketVerb
@@ -31,7 +31,7 @@ TICKET: Final = "north"
 
 
 @dataclass(frozen=True, slots=True)
-class Deed:
+class Fault:
     """One thing that happens at a moment of a run."""
 
     after_usec: int
@@ -43,126 +43,126 @@ class Deed:
     amount: int
 
 
-def do(world: World, deed: Deed) -> None:
+def do(world: World, fault: Fault) -> None:
     """Do one deed; what makes no sense at this moment is left out."""
-    machine = world.machines[deed.node]
-    _DEEDS[deed.name](world, machine, deed)
+    machine = world.machines[fault.node]
+    _INJECTORS[fault.name](world, machine, fault)
 
 
-_Deed = Callable[[World, Machine, Deed], None]
+_Injector = Callable[[World, Machine, Fault], None]
 
 
-def _systemctl(verb: str) -> _Deed:
-    return lambda world, machine, deed: (world.systemctl(machine.name, verb, deed.unit), None)[1]
+def _systemctl(verb: str) -> _Injector:
+    return lambda world, machine, fault: (world.systemctl(machine.name, verb, fault.unit), None)[1]
 
 
-def _crash(world: World, machine: Machine, deed: Deed) -> None:
+def _crash(world: World, machine: Machine, fault: Fault) -> None:
     for other in world.machines.values():
-        if is_active(other, deed.unit):
-            return other.services.crash(deed.unit)
+        if is_active(other, fault.unit):
+            return other.services.crash(fault.unit)
     return None
 
 
-def _kill(world: World, machine: Machine, deed: Deed) -> None:
+def _kill(world: World, machine: Machine, fault: Fault) -> None:
     leader = world.leader()
-    (leader if leader is not None and deed.amount < 300 else machine).kill_agent()
+    (leader if leader is not None and fault.amount < 300 else machine).kill_agent()
 
 
-def _cut(world: World, machine: Machine, deed: Deed) -> None:
-    if deed.node != deed.other:
-        world.network.cut(deed.node, deed.other)
+def _cut(world: World, machine: Machine, fault: Fault) -> None:
+    if fault.node != fault.other:
+        world.network.cut(fault.node, fault.other)
 
 
-def _isolate(world: World, machine: Machine, deed: Deed) -> None:
-    side = [name for place, name in enumerate(world.machines) if deed.amount >> place & 1]
+def _isolate(world: World, machine: Machine, fault: Fault) -> None:
+    side = [name for place, name in enumerate(world.machines) if fault.amount >> place & 1]
     world.network.isolate(lambda name: name in side, tuple(world.machines))
 
 
-def _power(world: World, machine: Machine, deed: Deed) -> None:
+def _power(world: World, machine: Machine, fault: Fault) -> None:
     machine.power_cut()
 
 
-def _power_cut_of_holder(world: World, machine: Machine, deed: Deed) -> None:
+def _power_cut_of_holder(world: World, machine: Machine, fault: Fault) -> None:
     for other in world.machines.values():
-        if is_active(other, deed.unit):
+        if is_active(other, fault.unit):
             return other.power_cut()
     return None
 
 
-def _power_cut_of_leader(world: World, machine: Machine, deed: Deed) -> None:
+def _power_cut_of_leader(world: World, machine: Machine, fault: Fault) -> None:
     leader = world.leader()
     if leader is not None:
         leader.power_cut()
 
 
-def _power_cut_of_both(world: World, machine: Machine, deed: Deed) -> None:
-    _power_cut_of_holder(world, machine, deed)
-    _power_cut_of_leader(world, machine, deed)
+def _power_cut_of_both(world: World, machine: Machine, fault: Fault) -> None:
+    _power_cut_of_holder(world, machine, fault)
+    _power_cut_of_leader(world, machine, fault)
 
 
-def _blackout(world: World, machine: Machine, deed: Deed) -> None:
+def _blackout(world: World, machine: Machine, fault: Fault) -> None:
     for other in world.machines.values():
         other.power_cut()
-        if deed.amount < 500:
-            other.power_on_later(deed.amount * USEC_PER_MSEC)
+        if fault.amount < 500:
+            other.power_on_later(fault.amount * USEC_PER_MSEC)
 
 
-def _cut_off(world: World, machine: Machine, deed: Deed) -> None:
+def _cut_off(world: World, machine: Machine, fault: Fault) -> None:
     """Cut a machine off; its own kernel knows of it, or a switch further away is to blame."""
-    if deed.amount % 3 == 0:
-        world.network.unplug(deed.node, tuple(world.machines))
+    if fault.amount % 3 == 0:
+        world.network.unplug(fault.node, tuple(world.machines))
     else:
-        world.network.isolate(lambda name: name == deed.node, tuple(world.machines))
+        world.network.isolate(lambda name: name == fault.node, tuple(world.machines))
 
 
-def _cut_one_way(world: World, machine: Machine, deed: Deed) -> None:
-    others = [deed.other] if deed.amount < 600 else [name for name in world.machines if name != deed.node]
+def _cut_one_way(world: World, machine: Machine, fault: Fault) -> None:
+    others = [fault.other] if fault.amount < 600 else [name for name in world.machines if name != fault.node]
     for other in others:
-        if other != deed.node:
-            world.network.cut_one_way(deed.node, other)
+        if other != fault.node:
+            world.network.cut_one_way(fault.node, other)
 
 
-def _freeze(world: World, machine: Machine, deed: Deed) -> None:
+def _freeze(world: World, machine: Machine, fault: Fault) -> None:
     leader = world.leader()
-    victim = leader if leader is not None and deed.amount % 3 == 0 else machine
-    victim.freeze_agent((300, 1500, 3000, 4500, 6000, 9000, 30_000)[deed.amount % 7] * USEC_PER_MSEC)
+    victim = leader if leader is not None and fault.amount % 3 == 0 else machine
+    victim.freeze_agent((300, 1500, 3000, 4500, 6000, 9000, 30_000)[fault.amount % 7] * USEC_PER_MSEC)
 
 
-def _crash_loop(world: World, machine: Machine, deed: Deed) -> None:
+def _crash_loop(world: World, machine: Machine, fault: Fault) -> None:
     """Let the agent die again and again, each time a little after its start."""
-    until = world.clock.now + 2 * USEC_PER_SEC + deed.amount * 8 * USEC_PER_MSEC
+    until = world.clock.now + 2 * USEC_PER_SEC + fault.amount * 8 * USEC_PER_MSEC
 
     def again() -> None:
         if machine.is_on and not machine.is_going_down:
             machine.kill_agent()
         machine.is_crash_looping = world.clock.now < until and machine.is_crash_looping
         if machine.is_crash_looping:
-            world.clock.after((300 + deed.amount % 5 * 150) * USEC_PER_MSEC, again)
+            world.clock.after((300 + fault.amount % 5 * 150) * USEC_PER_MSEC, again)
 
     machine.is_crash_looping = True
     again()
 
 
-def _change_device(world: World, machine: Machine, deed: Deed) -> None:
+def _change_device(world: World, machine: Machine, fault: Fault) -> None:
     """Change how a device behaves, which nobody is told, or whether there is one, which the agent tells."""
-    if deed.node == deed.other:
+    if fault.node == fault.other:
         return
-    if deed.other in machine.devices and deed.amount < 600:
-        machine.devices[deed.other] = ("works", "fails", "hangs")[deed.amount % 3]
+    if fault.other in machine.devices and fault.amount < 600:
+        machine.devices[fault.other] = ("works", "fails", "hangs")[fault.amount % 3]
         return
-    if deed.other in machine.devices:
-        del machine.devices[deed.other]
+    if fault.other in machine.devices:
+        del machine.devices[fault.other]
     elif any(other.devices for other in world.machines.values()):
-        machine.devices[deed.other] = "works"
+        machine.devices[fault.other] = "works"
     if machine.agent is not None:
         machine.agent.step(DevicesLoaded(targets=tuple(machine.devices)))
 
 
-def _slow_down(world: World, machine: Machine, deed: Deed) -> None:
-    machine.behaviours[deed.unit].stop_usec = 8 * USEC_PER_SEC
+def _slow_down(world: World, machine: Machine, fault: Fault) -> None:
+    machine.behaviours[fault.unit].stop_usec = 8 * USEC_PER_SEC
 
 
-def _boot(world: World, machine: Machine, deed: Deed) -> None:
+def _boot(world: World, machine: Machine, fault: Fault) -> None:
     for other in world.machines.values():
         if not other.is_on:
             return other.power_on()
@@ -172,127 +172,129 @@ def _boot(world: World, machine: Machine, deed: Deed) -> None:
     return None
 
 
-def _reboot(world: World, machine: Machine, deed: Deed) -> None:
+def _reboot(world: World, machine: Machine, fault: Fault) -> None:
     if machine.is_agent_wanted:  # without an agent the drain and the holds wait for minutes
-        machine.shut_down(is_reboot=deed.amount < 700)
+        machine.shut_down(is_reboot=fault.amount < 700)
 
 
-def _drain(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, Drain(node=deed.other, is_drained=True))
+def _drain(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, Drain(node=fault.other, is_drained=True))
 
 
-def _undrain(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, Drain(node=deed.other, is_drained=False))
+def _undrain(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, Drain(node=fault.other, is_drained=False))
 
 
-def _move(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, MoveTo(unit=deed.unit, node=deed.other))
+def _move(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, MoveTo(unit=fault.unit, node=fault.other))
 
 
-def _start_everywhere(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, StartUnits(unit=deed.unit, is_waiting=deed.amount < 500))
+def _start_everywhere(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, StartUnits(unit=fault.unit, is_waiting=fault.amount < 500))
 
 
-def _stop_everywhere(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, StopUnits(unit=deed.unit, is_waiting=deed.amount < 500))
+def _stop_everywhere(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, StopUnits(unit=fault.unit, is_waiting=fault.amount < 500))
 
 
-def _restart_everywhere(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, RestartUnits(unit=deed.unit))
+def _restart_everywhere(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, RestartUnits(unit=fault.unit))
 
 
-def _reload_unit(world: World, machine: Machine, deed: Deed) -> None:
+def _reload_unit(world: World, machine: Machine, fault: Fault) -> None:
     for other in world.machines.values():
-        if is_active(other, deed.unit):
-            world.systemctl(other.name, "reload", deed.unit)
+        if is_active(other, fault.unit):
+            world.systemctl(other.name, "reload", fault.unit)
 
 
-def _cancel(world: World, machine: Machine, deed: Deed) -> None:
-    if (busy := _with_job(world, deed)) is not None:
-        world.systemctl(busy.name, "cancel", deed.unit)
+def _cancel(world: World, machine: Machine, fault: Fault) -> None:
+    if (busy := _with_job(world, fault)) is not None:
+        world.systemctl(busy.name, "cancel", fault.unit)
 
 
-def _time_out(world: World, machine: Machine, deed: Deed) -> None:
-    if (busy := _with_job(world, deed)) is not None:
-        world.grants.words.cut_short[deed.unit] = None
-        busy.services.time_out(deed.unit)
+def _time_out(world: World, machine: Machine, fault: Fault) -> None:
+    if (busy := _with_job(world, fault)) is not None:
+        world.grants.words.cut_short[fault.unit] = None
+        busy.services.time_out(fault.unit)
 
 
-def _with_job(world: World, deed: Deed) -> Machine | None:
+def _with_job(world: World, fault: Fault) -> Machine | None:
     """Return a machine on which the unit has a job; not that of a shutdown, nor that of Restart=.
 
     Without the latter PID 1 leaves a unit in auto-restart for ever, with or without a cluster.
     """
     machines = (one for one in world.machines.values() if one.is_on and not one.is_going_down)
-    shown = ((one, one.services.show(deed.unit)) for one in machines)
+    shown = ((one, one.services.show(fault.unit)) for one in machines)
     busy = [one for one, seen in shown if seen.job and seen.sub != AUTO_RESTART]
-    return busy[deed.amount % len(busy)] if busy else None
+    return busy[fault.amount % len(busy)] if busy else None
 
 
-def _stop_agent(world: World, machine: Machine, deed: Deed) -> None:
+def _stop_agent(world: World, machine: Machine, fault: Fault) -> None:
     if not machine.is_going_down:  # else its drain would wait for minutes
         machine.stop_agent()
 
 
-def _weather(world: World, machine: Machine, deed: Deed) -> None:
-    world.network.reset_chance = (0.0, 0.0, 0.01, 0.05)[deed.amount % 4]
-    world.network.datagrams.loss_chance = (0.01, 0.01, 0.1, 0.4)[deed.amount % 4]
-    machine.disk.delay_usec = (2, 20, 300, 2000)[deed.amount // 4 % 4] * USEC_PER_MSEC
+def _fault_rates(world: World, machine: Machine, fault: Fault) -> None:
+    world.network.reset_chance = (0.0, 0.0, 0.01, 0.05)[fault.amount % 4]
+    world.network.datagrams.loss_chance = (0.01, 0.01, 0.1, 0.4)[fault.amount % 4]
+    machine.disk.delay_usec = (2, 20, 300, 2000)[fault.amount // 4 % 4] * USEC_PER_MSEC
 
 
-def _reload(world: World, machine: Machine, deed: Deed) -> None:
+def _reload(world: World, machine: Machine, fault: Fault) -> None:
     machine.reload(machine.specs)
 
 
-def _reexecute(world: World, machine: Machine, deed: Deed) -> None:
+def _reexecute(world: World, machine: Machine, fault: Fault) -> None:
     if machine.is_on and not machine.is_going_down:
-        machine.reexecute((20 + deed.amount * 480 // 1000) * USEC_PER_MSEC)
+        machine.reexecute((20 + fault.amount * 480 // 1000) * USEC_PER_MSEC)
 
 
-def _drift(world: World, machine: Machine, deed: Deed) -> None:
+def _drift(world: World, machine: Machine, fault: Fault) -> None:
     """Change an annotation on one node; every third time it is the one that the others have."""
-    spec = world.specs[deed.unit]
-    instances = (spec.instances, 1, 2, None)[deed.amount // 3 % 4]
-    changed = spec if deed.amount % 3 == 0 else replace(spec, priority=deed.amount % 5, instances=instances)
-    machine.reload({**machine.specs, deed.unit: changed})
+    spec = world.specs[fault.unit]
+    instances = (spec.instances, 1, 2, None)[fault.amount // 3 % 4]
+    changed = (
+        spec if fault.amount % 3 == 0 else replace(spec, priority=fault.amount % 5, instances=instances)
+    )
+    machine.reload({**machine.specs, fault.unit: changed})
 
 
-def _forget(world: World, machine: Machine, deed: Deed) -> None:
+def _forget(world: World, machine: Machine, fault: Fault) -> None:
     """Take an annotation away on one node, or bring it back."""
     specs = dict(machine.specs)
-    if specs.pop(deed.unit, None) is None:
-        specs[deed.unit] = world.specs[deed.unit]
-    elif machine.services.job_of(deed.unit) and (machine.agent is None or machine.agent.is_frozen):
-        world.grants.words.cut_short[deed.unit] = None
+    if specs.pop(fault.unit, None) is None:
+        specs[fault.unit] = world.specs[fault.unit]
+    elif machine.services.job_of(fault.unit) and (machine.agent is None or machine.agent.is_frozen):
+        world.grants.words.cut_short[fault.unit] = None
     machine.reload(specs)
 
 
-def _confirm_off(world: World, machine: Machine, deed: Deed) -> None:
+def _confirm_off(world: World, machine: Machine, fault: Fault) -> None:
     """Confirm of every machine without power that it has none."""
     for other in world.machines.values():
         if not other.is_on:
             world.synodctl(machine.name, ConfirmOff(node=other.name))
 
 
-def _speak_of_ticket(world: World, machine: Machine, deed: Deed) -> None:
-    verb = tuple(TicketVerb)[deed.amount % len(TicketVerb)]
-    world.synodctl(machine.name, SayTicket(ticket=TICKET, verb=verb))
+def _speak_of_ticket(world: World, machine: Machine, fault: Fault) -> None:
+    verb = tuple(TicketVerb)[fault.amount % len(TicketVerb)]
+    world.synodctl(machine.name, TicketRequest(ticket=TICKET, verb=verb))
 
 
-def _pause(world: World, machine: Machine, deed: Deed) -> None:
-    world.synodctl(machine.name, PauseAll(is_paused=deed.amount < 400))
+def _pause(world: World, machine: Machine, fault: Fault) -> None:
+    world.synodctl(machine.name, PauseAll(is_paused=fault.amount < 400))
 
 
-def _choose_strategy(world: World, machine: Machine, deed: Deed) -> None:
+def _choose_strategy(world: World, machine: Machine, fault: Fault) -> None:
     words = PROPERTIES[STRATEGY]
-    world.synodctl(machine.name, SayProperty(name=STRATEGY, value=words[deed.amount % len(words)]))
+    world.synodctl(machine.name, PropertyRequest(name=STRATEGY, value=words[fault.amount % len(words)]))
 
 
-def _break_disk(world: World, machine: Machine, deed: Deed) -> None:
+def _break_disk(world: World, machine: Machine, fault: Fault) -> None:
     machine.disk.is_broken = True
 
 
-_DEEDS: Final[dict[str, _Deed]] = {
+_INJECTORS: Final[dict[str, _Injector]] = {
     "start": _systemctl("start"),
     "stop": _systemctl("stop"),
     "restart": _systemctl("restart"),
@@ -300,8 +302,8 @@ _DEEDS: Final[dict[str, _Deed]] = {
     "kill": _kill,
     "cut": _cut,
     "isolate": _isolate,
-    "heal": lambda world, machine, deed: world.network.heal_all(),
-    "reset": lambda world, machine, deed: world.network.reset(deed.node, deed.other),
+    "heal": lambda world, machine, fault: world.network.heal_all(),
+    "reset": lambda world, machine, fault: world.network.reset(fault.node, fault.other),
     "power": _power,
     "boot": _boot,
     "reboot": _reboot,
@@ -315,7 +317,7 @@ _DEEDS: Final[dict[str, _Deed]] = {
     "cancel": _cancel,
     "timeout": _time_out,
     "agent": _stop_agent,
-    "weather": _weather,
+    "weather": _fault_rates,
     "reload": _reload,
     "reexec": _reexecute,
     "disk": _break_disk,

@@ -13,18 +13,18 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
-from synod.engine.protocol.requests import Admit, FoundCluster, KeepToken, Request, StopUnits
+from synod.engine.protocol.requests import Admit, InitRequest, KeepToken, Request, StopUnits
 from synod.log.protocol.effects import Persist
-from synod.model.commands import RoleWish
+from synod.model.commands import RequestedRole
 from synod.model.spec import UnitSpec
 from synod.sim.checks.base import Checker, CopiesChecker, LogChecker, OrderChecker, is_active
-from synod.sim.checks.binds_to import BondChecker
+from synod.sim.checks.binds_to import BindsToChecker
 from synod.sim.checks.grants import GrantChecker
 from synod.sim.checks.lease import LeaseChecker
 from synod.sim.checks.ordering import SequenceChecker
-from synod.sim.checks.rate import FloodChecker
-from synod.sim.checks.serialize import TurnChecker
-from synod.sim.core.clock import Clock, Dice
+from synod.sim.checks.rate import RateChecker
+from synod.sim.checks.serialize import SerializeChecker
+from synod.sim.core.clock import Clock, Rng
 from synod.sim.core.trace import Trace
 from synod.sim.core.violation import StuckError
 from synod.sim.machine.machine import Machine, MakeNode
@@ -63,8 +63,8 @@ class World:
     ) -> None:
         self.seed = seed
         self.clock = Clock()
-        self.dice = Dice("world", seed)
-        self.network = Network(self.clock, self.dice.fork("network"))
+        self.rng = Rng("world", seed)
+        self.network = Network(self.clock, self.rng.fork("network"))
         self.machines: dict[NodeName, Machine] = {}
         self.calls: list[Call] = []
         specs = tuple(specs)
@@ -76,21 +76,21 @@ class World:
         self.steps = 0
         self.log = LogChecker(self.machines)
         self.grants = GrantChecker(self.machines, self.log)
-        self.floods = FloodChecker(self.clock)
+        self.floods = RateChecker(self.clock)
         self._checkers: tuple[Checker, ...] = (
             self.log,
             CopiesChecker(self.machines),
             OrderChecker(self.machines, self.clock),
             SequenceChecker(self.machines, self.clock),
-            TurnChecker(self.machines),
-            BondChecker(self.machines, self.clock),
+            SerializeChecker(self.machines),
+            BindsToChecker(self.machines, self.clock),
             self.grants,
             LeaseChecker(self.machines, self.clock),
             self.floods,
         )
         for name in map(NodeName, nodes):
-            dice = self.dice.fork("machine", name)
-            machine = Machine(name, self.clock, dice, self.network, self, make_node)
+            rng = self.rng.fork("machine", name)
+            machine = Machine(name, self.clock, rng, self.network, self, make_node)
             machine.files.load({spec.unit: spec for spec in specs})
             machine.switch_off = self._switch_off
             self.machines[name] = machine
@@ -138,12 +138,12 @@ class World:
         machine = self[name]
         machine.founders, machine.is_member = (machine.name,), True
         machine.start_agent()
-        found = FoundCluster(
+        found = InitRequest(
             cluster="test", cluster_id=f"id-{self.seed}", address=name, port=PORT, fingerprint=f"cert-{name}"
         )
         self.wait(self.synodctl(name, found))
 
-    def join(self, name: str, by: str, role: RoleWish = RoleWish.AUTOMATIC) -> Call:
+    def join(self, name: str, by: str, role: RequestedRole = RequestedRole.AUTOMATIC) -> Call:
         """Let a node join through a member; ask again while the log moves."""
         token, secret = f"token-{name}-{self.steps}", b"secret"
         self.wait(self.synodctl(by, KeepToken(token=token, secret_hash=secret)))
@@ -162,7 +162,7 @@ class World:
     def is_settled(self, name: NodeName) -> bool:
         """Whether a node's agent knows itself to be a member of today."""
         agent = self.machines[name].agent
-        return agent is not None and agent.node.desk.is_settled
+        return agent is not None and agent.node.view.is_settled
 
     # Commands
 
@@ -223,9 +223,9 @@ class World:
     def leader(self) -> Machine | None:
         """Return the machine that leads a majority."""
         for machine in self.machines.values():
-            if machine.agent is not None and machine.agent.node.ledger.quorate:
-                ledger = machine.agent.node.ledger
-                if ledger.leader == machine.name:
+            if machine.agent is not None and machine.agent.node.log_core.quorate:
+                log_core = machine.agent.node.log_core
+                if log_core.leader == machine.name:
                     return machine
         return None
 
@@ -255,7 +255,7 @@ class World:
             self._note("{} <- {}", machine.name, event)
         asked = machine.agent.node.step(event, machine.clock.now)
         for effect in asked:
-            if isinstance(effect, effects.WriteMemo):
+            if isinstance(effect, effects.WriteSavedState):
                 # The format of saved state is not behaviour; what a new agent does with it is.
                 self._trace.add(self.clock.now, machine.name, type(effect), effect.unit)
                 self._say("{} -> {}", machine.name, effect)
@@ -284,4 +284,4 @@ class World:
     def _switch_off(self, name: NodeName) -> None:
         machine = self.machines[name]
         machine.power_cut()
-        machine.power_on_later(machine.dice.between(1, 5) * USEC_PER_SEC)
+        machine.power_on_later(machine.rng.between(1, 5) * USEC_PER_SEC)

@@ -7,11 +7,11 @@ from itertools import pairwise
 
 import pytest
 
-from synod.agent.api.gate_first import GATES_SEC, Precedence
-from synod.agent.api.handlers import Answers
+from synod.agent.api.gate_first import GATES_SEC, GateFirst
+from synod.agent.api.handlers import Handlers
 from synod.agent.local.control_socket import Client
 from synod.base.ids import UnitName
-from synod.engine.protocol.events import Asked
+from synod.engine.protocol.events import RequestReceived
 from synod.host.systemd.bus import NotConnectedError
 from synod.model.unit_state import LocalUnit
 
@@ -22,7 +22,7 @@ SOON_SEC = GATES_SEC / 2
 class Agent:
     """A member whose PID 1 runs one gate."""
 
-    bystander = None
+    degraded_mode = None
 
     def __init__(self) -> None:
         self.member = self.jobs = self
@@ -49,7 +49,7 @@ class Agent:
     def glance(self, unit: UnitName) -> None:
         self.looks.append(unit)
 
-    def feed(self, event: Asked) -> None:
+    def feed(self, event: RequestReceived) -> None:
         self.clients.append(event.client)
 
 
@@ -72,7 +72,7 @@ async def turns(count: int) -> None:
 @pytest.mark.parametrize("early", [0, 1, 100])
 async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> None:
     agent, counts = Agent(), [0]
-    answers = Answers(agent)
+    answers = Handlers(agent)
     questions = [(client(number), "want", f"db{number}.service") for number in range(1, 101)]
     questions.insert(early, (client(0), "place", WEB))
     asked = asyncio.gather(*(answers.ask_waiter(*one) for one in questions))
@@ -88,13 +88,13 @@ async def test_awaits_come_after_their_gate_and_one_at_a_time(early: int) -> Non
 async def test_a_mirror_is_looked_at_when_its_await_asks() -> None:
     agent = Agent()
     agent.gates = []
-    await Answers(agent).ask_waiter(client(1), "want", "db.service")
+    await Handlers(agent).ask_waiter(client(1), "want", "db.service")
     assert (agent.looks, agent.clients) == (["synod-mirror@db.service.target"], [1])
 
 
 async def test_a_gate_is_waited_for_until_it_ends_though_that_of_an_earlier_start_was_heard() -> None:
     agent, earlier = Agent(), client(0)
-    precedence = Precedence(agent.gated)
+    precedence = GateFirst(agent.gated)
     precedence.heard(WEB, earlier)
     earlier.answer(0)
     waiting = asyncio.ensure_future(precedence.give_way())
@@ -105,11 +105,11 @@ async def test_a_gate_is_waited_for_until_it_ends_though_that_of_an_earlier_star
 
 
 async def test_an_await_goes_on_when_a_gate_never_asks() -> None:
-    await asyncio.wait_for(Precedence(Agent().gated, patience_sec=0.01).give_way(), SOON_SEC)
+    await asyncio.wait_for(GateFirst(Agent().gated, timeout_sec=0.01).give_way(), SOON_SEC)
 
 
 async def test_an_await_goes_on_without_a_message_bus() -> None:
     async def gated() -> list[UnitName]:
         raise NotConnectedError("no message bus")
 
-    await asyncio.wait_for(Precedence(gated).give_way(), SOON_SEC)
+    await asyncio.wait_for(GateFirst(gated).give_way(), SOON_SEC)

@@ -13,7 +13,7 @@ from synod.agent.local.control_socket import LINE_BYTES_MAX, Client, ControlServ
 from synod.base.usec import Usec
 
 
-class Desk:
+class Recorder:
     """Answers every question by what it says."""
 
     def __init__(self, path: Path) -> None:
@@ -45,11 +45,11 @@ class Desk:
 
 
 @pytest.fixture
-async def desk(tmp_path: Path) -> AsyncIterator[Desk]:
-    desk = Desk(tmp_path / "agent.sock")
-    await desk.server.start()
-    yield desk
-    await desk.server.stop()
+async def recorder(tmp_path: Path) -> AsyncIterator[Recorder]:
+    recorder = Recorder(tmp_path / "agent.sock")
+    await recorder.server.start()
+    yield recorder
+    await recorder.server.stop()
 
 
 async def talk(path: Path, line: bytes) -> str:
@@ -61,14 +61,14 @@ async def talk(path: Path, line: bytes) -> str:
     return answer.decode()
 
 
-async def test_a_waiter_is_told_and_answered(desk: Desk, tmp_path: Path) -> None:
+async def test_a_waiter_is_told_and_answered(recorder: Recorder, tmp_path: Path) -> None:
     answer = await talk(tmp_path / "agent.sock", b"place web.service\n")
     assert answer == "status waiting for db.service\nextend 5000000\nexit 1 no node may run it\n"
-    assert desk.asked == ["place web.service"]
-    assert desk.gone == []
+    assert recorder.asked == ["place web.service"]
+    assert recorder.gone == []
 
 
-async def test_synodctl_is_told_and_answered(desk: Desk, tmp_path: Path) -> None:
+async def test_synodctl_is_told_and_answered(recorder: Recorder, tmp_path: Path) -> None:
     answer = await talk(tmp_path / "agent.sock", b'{"method": "status", "params": {"a": 1}}\n')
     lines = [json.loads(line) for line in answer.splitlines()]
     assert lines == [
@@ -81,7 +81,7 @@ async def test_synodctl_is_told_and_answered(desk: Desk, tmp_path: Path) -> None
     "line", [b"{not json\n", b"\xff\xfe\n", b"x" * (LINE_BYTES_MAX + 2) + b"\n", b"", b"[1]\n{\n"]
 )
 async def test_nonsense_ends_the_conversation_and_nothing_else(
-    desk: Desk, tmp_path: Path, line: bytes
+    recorder: Recorder, tmp_path: Path, line: bytes
 ) -> None:
     reader, writer = await asyncio.open_unix_connection(tmp_path / "agent.sock")
     writer.write(line)
@@ -92,35 +92,37 @@ async def test_nonsense_ends_the_conversation_and_nothing_else(
     assert "exit 1" in await talk(tmp_path / "agent.sock", b"place web.service\n")
 
 
-async def test_malformed_requests_are_usage_errors(desk: Desk, tmp_path: Path) -> None:
+async def test_malformed_requests_are_usage_errors(recorder: Recorder, tmp_path: Path) -> None:
     answer = await talk(tmp_path / "agent.sock", b'{"method": 1}\n')
     assert json.loads(answer)["exit"] == 2
 
 
-async def test_a_client_that_hangs_up_is_noticed(desk: Desk, tmp_path: Path) -> None:
+async def test_a_client_that_hangs_up_is_noticed(recorder: Recorder, tmp_path: Path) -> None:
     _, writer = await asyncio.open_unix_connection(tmp_path / "agent.sock")
     writer.write(b"want db.service\n")
     async with asyncio.timeout(5):
-        await desk.has_asked.wait()
-        assert desk.gone == []
+        await recorder.has_asked.wait()
+        assert recorder.gone == []
         writer.close()
-        while not desk.gone:
+        while not recorder.gone:
             await asyncio.wait([asyncio.ensure_future(writer.wait_closed())], timeout=0.01)
-    assert len(desk.gone) == 1
-    assert desk.server.clients == {}
+    assert len(recorder.gone) == 1
+    assert recorder.server.clients == {}
 
 
-async def test_the_socket_is_roots_alone_and_replaces_an_old_one(desk: Desk, tmp_path: Path) -> None:
+async def test_the_socket_is_roots_alone_and_replaces_an_old_one(recorder: Recorder, tmp_path: Path) -> None:
     path = tmp_path / "agent.sock"
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
-    again = Desk(path)
+    again = Recorder(path)
     await again.server.start()
     assert "exit 1" in await talk(path, b"place web.service\n")
     assert again.asked
-    assert not desk.asked
+    assert not recorder.asked
     await again.server.stop()
 
 
 @pytest.mark.parametrize(("unit", "told"), [("quick", ""), ("slow", "extend 7\nstatus new\n")])
-async def test_only_who_waits_for_long_is_told_why(desk: Desk, tmp_path: Path, unit: str, told: str) -> None:
+async def test_only_who_waits_for_long_is_told_why(
+    recorder: Recorder, tmp_path: Path, unit: str, told: str
+) -> None:
     assert await talk(tmp_path / "agent.sock", f"hush {unit}.service\n".encode()) == f"{told}exit 0 up\n"

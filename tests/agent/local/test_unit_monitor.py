@@ -19,7 +19,7 @@ class Generated:
 
     def __init__(self) -> None:
         self.readings = 0
-        self.home: unit_monitor.Surroundings | None = None
+        self.home: unit_monitor.UnitMonitor | None = None
 
     def check(self) -> SimpleNamespace:
         self.readings += 1
@@ -33,7 +33,7 @@ class Generated:
     def units(self) -> tuple[UnitName, ...]:
         return ()
 
-    def set_backstops(self, _: list[UnitName]) -> SimpleNamespace:
+    def set_fallbacks(self, _: list[UnitName]) -> SimpleNamespace:
         return SimpleNamespace(removed=False)
 
 
@@ -53,7 +53,7 @@ async def read(unit: UnitName) -> LocalUnit:
 
 async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     generated, events = Generated(), list[Event]()
-    home = unit_monitor.Surroundings(
+    home = unit_monitor.UnitMonitor(
         Bus(), generated, None, None, events.append, {}, None  # type: ignore[arg-type]
     )
     generated.home = home
@@ -69,7 +69,7 @@ async def test_what_the_log_says_during_a_reading_asks_for_no_other(monkeypatch:
 
 async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
     events = list[Event]()
-    home = unit_monitor.Surroundings(
+    home = unit_monitor.UnitMonitor(
         Bus(), Generated(), None, None, events.append, {}, None  # type: ignore[arg-type]
     )
     for unit in (DB, "synod-gate@db.service.service", "synod-hold@db.service.service"):

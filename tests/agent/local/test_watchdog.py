@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.local.watchdog import BARRIER_SEC, SILENT_FEEDS, Backstop, FuseFeeder
+from synod.agent.local.watchdog import BARRIER_SEC, SILENT_FEEDS, WatchdogFallback, WatchdogPinger
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.runtime.clock import now
 
@@ -26,17 +26,17 @@ class Manager:
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         self.socket.bind(str(self.path))
-        self.fuse = subprocess.Popen(("sleep", "60"))
+        self.watchdog = subprocess.Popen(("sleep", "60"))
         self.fed: list[int] = []
         self.spans: list[int] = []
         self.bus = asyncio.Event()
         self.bus.set()
-        backstop = Backstop(reset=lambda: None)  # not the machine of the tests
-        self.feeder = FuseFeeder(self, backstop, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
+        fallback = WatchdogFallback(reset=lambda: None)  # not the machine of the tests
+        self.feeder = WatchdogPinger(self, fallback, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
 
     async def main_pid(self, unit: str) -> int:
         await self.bus.wait()
-        return self.fuse.pid
+        return self.watchdog.pid
 
     def read(self) -> None:
         with contextlib.suppress(BlockingIOError):
@@ -59,8 +59,8 @@ class Manager:
         return self.fed
 
     def put_out(self) -> None:
-        self.fuse.kill()
-        self.fuse.wait()
+        self.watchdog.kill()
+        self.watchdog.wait()
 
 
 @pytest.fixture
@@ -72,31 +72,31 @@ async def manager(tmp_path: Path) -> AsyncIterator[Manager]:
 
 
 async def test_a_manager_that_stands_still_finds_no_old_feed_when_it_goes_on(manager: Manager) -> None:
-    assert await manager.feed() == [manager.fuse.pid]
+    assert await manager.feed() == [manager.watchdog.pid]
     assert await manager.feed(0.05, busy_sec=0.1) == []
-    assert await manager.feed() == [manager.fuse.pid]
+    assert await manager.feed() == [manager.watchdog.pid]
 
 
 @pytest.mark.parametrize("busy_sec", [0.3, BARRIER_SEC + 0.1])
 async def test_a_late_feed_says_what_is_left_of_the_lease(manager: Manager, busy_sec: float) -> None:
-    assert await manager.feed(10, busy_sec=busy_sec) == [manager.fuse.pid]
+    assert await manager.feed(10, busy_sec=busy_sec) == [manager.watchdog.pid]
     assert 0 < manager.spans[0] <= (10 - busy_sec) * USEC_PER_SEC
 
 
 async def test_renewals_that_wait_together_are_one_feed_for_the_last(manager: Manager) -> None:
     manager.feeder.feed(Usec(now() + USEC_PER_SEC))
     await asyncio.sleep(0.1)
-    assert await manager.feed(60) == [manager.fuse.pid]
+    assert await manager.feed(60) == [manager.watchdog.pid]
     assert manager.spans[0] > USEC_PER_SEC
 
 
 async def test_a_manager_that_is_too_busy_for_questions_is_fed(
     manager: Manager, caplog: pytest.LogCaptureFixture
 ) -> None:
-    assert await manager.feed() == [manager.fuse.pid]
+    assert await manager.feed() == [manager.watchdog.pid]
     manager.bus.clear()
     for _ in range(3 * SILENT_FEEDS):
-        assert await manager.feed() == [manager.fuse.pid]
+        assert await manager.feed() == [manager.watchdog.pid]
     assert caplog.text.count("The message bus does not answer") == 1
 
 
@@ -105,18 +105,18 @@ async def test_a_full_queue_costs_no_feed(manager: Manager) -> None:
         for _ in range(10_000):
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as other:
                 other.sendto(b"STATUS=waiting", str(manager.path))
-    assert await manager.feed(busy_sec=0.05) == [manager.fuse.pid]
+    assert await manager.feed(busy_sec=0.05) == [manager.watchdog.pid]
 
 
 async def test_behind_a_frozen_bus_systemctl_names_the_process(manager: Manager) -> None:
     manager.bus.clear()
     assert await manager.feed() == []
-    manager.shown.write_text(f"{manager.fuse.pid}\n")
-    assert await manager.feed() == [manager.fuse.pid]
+    manager.shown.write_text(f"{manager.watchdog.pid}\n")
+    assert await manager.feed() == [manager.watchdog.pid]
 
 
-async def test_a_fuse_that_was_lit_anew_is_fed(manager: Manager) -> None:
-    assert await manager.feed() == [manager.fuse.pid]
+async def test_a_watchdog_that_was_lit_anew_is_fed(manager: Manager) -> None:
+    assert await manager.feed() == [manager.watchdog.pid]
     manager.put_out()
-    manager.fuse = subprocess.Popen(("sleep", "60"))  # noqa: ASYNC220
-    assert await manager.feed() == [manager.fuse.pid]
+    manager.watchdog = subprocess.Popen(("sleep", "60"))  # noqa: ASYNC220
+    assert await manager.feed() == [manager.watchdog.pid]

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from synod.agent.local.jobs import JobRunner
-from synod.agent.member.degraded import Bystander
+from synod.agent.member.degraded import DegradedMode
 from synod.base.ids import Epoch, UnitName
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import SpecsLoaded
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles, Grant
@@ -31,7 +31,7 @@ class Pid1(Manager, JobRunner):
 
     async def stop_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> None:
         self.said.append((unit, unit in self.files.grants()))
-        has_rest = self.units[unit].active == "active" and unit != FUSE
+        has_rest = self.units[unit].active == "active" and unit != WATCHDOG
         self.units[unit] = replace(self.units[unit], active="inactive", is_populated=has_rest)
 
     async def read_surely(self, unit: UnitName) -> LocalUnit:
@@ -49,27 +49,27 @@ def files(tmp_path: Path) -> GateFiles:
     return made
 
 
-def stand_by(files: GateFiles, *, fuse: str) -> tuple[Bystander, Pid1]:
+def stand_by(files: GateFiles, *, watchdog: str) -> tuple[DegradedMode, Pid1]:
     units = {unit: LocalUnit(unit=unit, active="active") for unit in (DB, OLD, ALL)}
-    pid1 = Pid1(files, units | {FUSE: LocalUnit(unit=FUSE, active=fuse)})
-    bystander = Bystander("the log is gone", files, pid1, pid1)
+    pid1 = Pid1(files, units | {WATCHDOG: LocalUnit(unit=WATCHDOG, active=watchdog)})
+    degraded_mode = DegradedMode("the log is gone", files, pid1, pid1)
     specs = (UnitSpec(unit=DB), UnitSpec(unit=ALL, instances=None))  # OLD is not annotated any more
-    bystander.feed(SpecsLoaded(specs=specs, units=()))
-    return bystander, pid1
+    degraded_mode.feed(SpecsLoaded(specs=specs, units=()))
+    return degraded_mode, pid1
 
 
-async def test_under_a_burning_fuse_exclusive_units_stop_before_it_is_put_out(files: GateFiles) -> None:
-    bystander, pid1 = stand_by(files, fuse="active")
-    await bystander.yield_lease()
+async def test_under_a_burning_watchdog_exclusive_units_stop_before_it_is_put_out(files: GateFiles) -> None:
+    degraded_mode, pid1 = stand_by(files, watchdog="active")
+    await degraded_mode.yield_lease()
     assert sorted(pid1.said[:-1]) == [(DB, False), (DB, False), (OLD, False), (OLD, False)]
-    assert pid1.said[-1] == (FUSE, False)
+    assert pid1.said[-1] == (WATCHDOG, False)
     assert pid1.units[ALL].active == "active"
 
 
-async def test_without_a_fuse_they_run_on_and_do_not_start_again(files: GateFiles) -> None:
-    bystander, pid1 = stand_by(files, fuse="inactive")
-    await bystander.yield_lease()
+async def test_without_a_watchdog_they_run_on_and_do_not_start_again(files: GateFiles) -> None:
+    degraded_mode, pid1 = stand_by(files, watchdog="inactive")
+    await degraded_mode.yield_lease()
     assert pid1.said == []
     assert not files.has_lease
-    await bystander.clear()
-    assert {unit for unit, _ in pid1.said} == {DB, OLD, FUSE}
+    await degraded_mode.clear()
+    assert {unit for unit, _ in pid1.said} == {DB, OLD, WATCHDOG}

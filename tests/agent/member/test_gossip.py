@@ -11,10 +11,16 @@ from pathlib import Path
 import pytest
 
 from synod import __version__
-from synod.agent.member.gossip import Gossiper, KeyBearer
+from synod.agent.member.gossip import GossipKeyring, GossipService
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
-from synod.engine.protocol.events import Event, OwnLinkChanged, PeerFacts, PeerThought, PeerVouched
+from synod.engine.protocol.events import (
+    Event,
+    OwnLinkChanged,
+    PeerAnsweredProbe,
+    PeerFacts,
+    PeerStatusChanged,
+)
 from synod.gossip.members import Status
 from synod.host.journal import Journal
 from synod.net.keychain import Keychain, found_keys
@@ -36,8 +42,8 @@ class Node:
         self.streams: dict[NodeName, float] = {}
         self.offers: list[tuple[NodeName, bytes]] = []
         self.keychain = Keychain(root / name, "prod.1")
-        self.keys = KeyBearer(name, self.keychain, lambda peer, data: self.offers.append((peer, data)))
-        self.gossiper = Gossiper(
+        self.keys = GossipKeyring(name, self.keychain, lambda peer, data: self.offers.append((peer, data)))
+        self.gossip_service = GossipService(
             node=name,
             keys=self.keys,
             heard=self.streams.get,
@@ -46,7 +52,7 @@ class Node:
             facts={"version": __version__},
         )
         self._changed = asyncio.Event()
-        self.gossiper.start(LOOPBACK, 0)
+        self.gossip_service.start(LOOPBACK, 0)
 
     def _feed(self, event: Event) -> None:
         self.told.append(event)
@@ -58,7 +64,7 @@ class Node:
 
     @property
     def address(self) -> PeerAddress:
-        return PeerAddress(host=LOOPBACK, port=self.gossiper.port)
+        return PeerAddress(host=LOOPBACK, port=self.gossip_service.port)
 
     async def until(self, condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(WAIT_SEC):
@@ -70,7 +76,7 @@ class Node:
         await self.until(lambda: event in self.told)
 
     def thinks(self, peer: NodeName) -> Status:
-        words = [event for event in self.told if isinstance(event, PeerThought) and event.peer == peer]
+        words = [event for event in self.told if isinstance(event, PeerStatusChanged) and event.peer == peer]
         return words[-1].status if words else Status.ALIVE
 
 
@@ -94,12 +100,12 @@ async def make(tmp_path: Path) -> AsyncIterator[Make]:
 
     yield make_all
     for node in made:
-        node.gossiper.stop()
+        node.gossip_service.stop()
 
 
 def introduce(nodes: list[Node]) -> None:
     for node in nodes:
-        node.gossiper.members_are({one.name: one.address for one in nodes})
+        node.gossip_service.members_are({one.name: one.address for one in nodes})
 
 
 async def test_what_a_node_says_of_itself_reaches_everyone(make: Make) -> None:
@@ -113,19 +119,19 @@ async def test_who_falls_silent_is_suspected_by_all_and_refutes_when_it_is_back(
     a, b, c = make(A, B, C)
     for node in (a, b):
         await node.hears(PeerFacts(peer=C, facts=(("version", __version__),)))
-    port = c.gossiper.port
-    c.gossiper._endpoint.stop()
+    port = c.gossip_service.port
+    c.gossip_service._endpoint.stop()
     for node in (a, b):
         await node.until(lambda node=node: node.thinks(C) is Status.SUSPECT)  # type: ignore[misc]
-    c.gossiper._endpoint.start(LOOPBACK, port)
+    c.gossip_service._endpoint.start(LOOPBACK, port)
     for node in (a, b):
         await node.until(lambda node=node: node.thinks(C) is Status.ALIVE)  # type: ignore[misc]
 
 
-async def test_a_farewell_is_no_silence(make: Make) -> None:
+async def test_a_departure_is_no_silence(make: Make) -> None:
     a, b, c = make(A, B, C)
     await a.hears(PeerFacts(peer=C, facts=(("version", __version__),)))
-    c.gossiper.stop()
+    c.gossip_service.stop()
     for node in (a, b):
         await node.until(lambda node=node: node.thinks(C) is Status.LEFT)  # type: ignore[misc]
 
@@ -134,15 +140,15 @@ async def test_a_node_whose_stream_is_lost_is_vouched_for_at_once(make: Make) ->
     a, *_ = make(A, B, C)
     await a.hears(PeerFacts(peer=B, facts=(("version", __version__),)))
     before = asyncio.get_running_loop().time()
-    a.gossiper.stream_ended(B)
-    await a.hears(PeerVouched(peer=B))
+    a.gossip_service.stream_ended(B)
+    await a.hears(PeerAnsweredProbe(peer=B))
     # Below the vigil's SILENT_USEC with room for a loaded machine; the first period alone takes a second.
     assert asyncio.get_running_loop().time() - before < 0.9
 
 
 async def test_a_stream_that_is_heard_keeps_its_peer_from_being_accused(make: Make) -> None:
     a, b = make(A, B)
-    b.gossiper._endpoint.stop()
+    b.gossip_service._endpoint.stop()
 
     def beat() -> None:
         a.streams[B] = asyncio.get_running_loop().time()
@@ -157,36 +163,38 @@ async def test_a_stream_that_is_heard_keeps_its_peer_from_being_accused(make: Ma
 
 async def test_a_node_whose_own_link_is_down_accuses_nobody(make: Make) -> None:
     a, b, c = make(A, B, C)
-    b.gossiper._endpoint.stop()
-    a.gossiper.own_link_changed(is_up=False)
+    b.gossip_service._endpoint.stop()
+    a.gossip_service.own_link_changed(is_up=False)
     await c.until(lambda: c.thinks(B) is Status.SUSPECT)
     assert OwnLinkChanged(is_up=False) in a.told
-    said = [event for event in (*a.told, *c.told) if isinstance(event, PeerThought) and event.peer == B]
+    said = [
+        event for event in (*a.told, *c.told) if isinstance(event, PeerStatusChanged) and event.peer == B
+    ]
     assert all(A not in event.accusers for event in said)
 
 
 async def test_who_was_removed_is_not_heard_any_more(make: Make) -> None:
     a, b, c = make(A, B, C)
     await a.hears(PeerFacts(peer=C, facts=(("version", __version__),)))
-    a.gossiper.members_are({B: b.address})
-    c.gossiper.stream_ended(A)
-    await c.until(lambda: PeerVouched(peer=A) in c.told or c.thinks(A) is Status.SUSPECT)
+    a.gossip_service.members_are({B: b.address})
+    c.gossip_service.stream_ended(A)
+    await c.until(lambda: PeerAnsweredProbe(peer=A) in c.told or c.thinks(A) is Status.SUSPECT)
     assert figure(a, "unknown sender") > 0
 
 
 def figure(node: Node, name: str) -> int:
-    rejected = node.gossiper.figures["rejected"]
+    rejected = node.gossip_service.figures["rejected"]
     assert isinstance(rejected, dict)
     return rejected.get(name, 0)
 
 
 async def test_a_port_that_is_taken_is_one_line(make: Make, tmp_path: Path) -> None:
     (a,) = make(A)
-    other = Gossiper(node=B, keys=KeyBearer(B, Keychain(tmp_path / "b", "prod.1"), lambda *_: None),
+    other = GossipService(node=B, keys=GossipKeyring(B, Keychain(tmp_path / "b", "prod.1"), lambda *_: None),
                      heard=lambda _: None, feed=lambda _: None, journal=Journal(tmp_path),
                      facts={})  # fmt: skip
     with pytest.raises(SynodError, match="cannot use UDP"):
-        other.start(LOOPBACK, a.gossiper.port)
+        other.start(LOOPBACK, a.gossip_service.port)
     other.stop()
 
 
@@ -195,11 +203,11 @@ async def test_a_port_that_is_taken_is_one_line(make: Make, tmp_path: Path) -> N
 
 async def test_keys_travel_when_a_stream_begins_and_only_forwards(make: Make) -> None:
     a, b = make(A, B, is_introduced=False)
-    a.gossiper.stream_began(B)
-    b.gossiper.stream_began(A)
+    a.gossip_service.stream_began(B)
+    b.gossip_service.stream_began(A)
     (to_b,), (to_a,) = a.offers, b.offers
-    a.gossiper.keys_offered(B, to_a[1])
-    b.gossiper.keys_offered(A, to_b[1])
+    a.gossip_service.keys_offered(B, to_a[1])
+    b.gossip_service.keys_offered(A, to_b[1])
     assert a.keychain.offer == b.keychain.offer == to_b[1]
     await a.hears(PeerFacts(peer=B, facts=(("version", __version__),)))
 
@@ -213,16 +221,16 @@ async def test_a_renewed_key_is_told_to_all_and_gossip_goes_on(make: Make) -> No
     a.keys.retire([B])
     assert a.keychain.has_old_key, "it is not time"
     (offer,) = a.offers
-    b.gossiper.keys_offered(A, offer[1])
-    a.gossiper.stream_ended(B)
-    await a.hears(PeerVouched(peer=B))
+    b.gossip_service.keys_offered(A, offer[1])
+    a.gossip_service.stream_ended(B)
+    await a.hears(PeerAnsweredProbe(peer=B))
 
 
 async def test_nonsense_for_keys_changes_nothing(make: Make) -> None:
     a, _ = make(A, B)
     before = a.keychain.offer
     for data in (b"", b"\xff" * 40, bytes(5000)):
-        a.gossiper.keys_offered(B, data)
+        a.gossip_service.keys_offered(B, data)
     assert a.keychain.offer == before
 
 
@@ -232,38 +240,38 @@ async def test_nonsense_for_keys_changes_nothing(make: Make) -> None:
 async def test_no_datagram_does_more_than_be_counted(make: Make, tmp_path: Path) -> None:
     """Garbage, truncated, damaged, repeated, sealed with a wrong key, sealed but senseless: 2000 of them."""
     a, b = make(A, B)
-    dice = random.Random(7)
+    rng = random.Random(7)
     stranger = Sealer(Keychain(tmp_path / "stranger", "prod.1").keyring, B, new_session())
     elsewhere = Sealer(Keychain(tmp_path / "a", "other.2").keyring, B, new_session())
     insider = Sealer(b.keychain.keyring, B, new_session())
     good = insider.seal(A, b"\x92\x01\x91\x92\x02\x05")
     makers: tuple[Callable[[], bytes], ...] = (
-        lambda: dice.randbytes(dice.randrange(PACKET_BYTES_MAX + 200)),
-        lambda: good[: dice.randrange(len(good))],
+        lambda: rng.randbytes(rng.randrange(PACKET_BYTES_MAX + 200)),
+        lambda: good[: rng.randrange(len(good))],
         lambda: good,
-        lambda: flipped(good, dice),
-        lambda: stranger.seal(A, dice.randbytes(50)),
-        lambda: elsewhere.seal(A, dice.randbytes(50)),
-        lambda: insider.seal(C, dice.randbytes(50)),
-        lambda: insider.seal(A, dice.randbytes(dice.randrange(200))),
+        lambda: flipped(good, rng),
+        lambda: stranger.seal(A, rng.randbytes(50)),
+        lambda: elsewhere.seal(A, rng.randbytes(50)),
+        lambda: insider.seal(C, rng.randbytes(50)),
+        lambda: insider.seal(A, rng.randbytes(rng.randrange(200))),
     )
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as noise:
         for number in range(2000):
-            noise.sendto(makers[number % len(makers)](), (LOOPBACK, a.gossiper.port))
+            noise.sendto(makers[number % len(makers)](), (LOOPBACK, a.gossip_service.port))
             if number % 50 == 0:
-                a.gossiper._endpoint.drain()
-    a.gossiper._endpoint.drain()
-    figures = a.gossiper.figures["rejected"]
+                a.gossip_service._endpoint.drain()
+    a.gossip_service._endpoint.drain()
+    figures = a.gossip_service.figures["rejected"]
     assert isinstance(figures, dict)
     assert {"malformed", "unknown key", "forged", "replayed", "not understood"} <= figures.keys()
     # One of the same session was believed, and what garbage decodes to by chance is a message like another.
     assert sum(figures.values()) >= 1900
     assert a.thinks(B) is Status.ALIVE
-    a.gossiper.stream_began(B)  # or the insider's session, which is newer, would count
-    b.gossiper.stream_ended(A)
-    await b.hears(PeerVouched(peer=A))
+    a.gossip_service.stream_began(B)  # or the insider's session, which is newer, would count
+    b.gossip_service.stream_ended(A)
+    await b.hears(PeerAnsweredProbe(peer=A))
 
 
-def flipped(packet: bytes, dice: random.Random) -> bytes:
-    place = dice.randrange(len(packet))
-    return packet[:place] + bytes([packet[place] ^ 1 << dice.randrange(8)]) + packet[place + 1 :]
+def flipped(packet: bytes, rng: random.Random) -> bytes:
+    place = rng.randrange(len(packet))
+    return packet[:place] + bytes([packet[place] ^ 1 << rng.randrange(8)]) + packet[place + 1 :]

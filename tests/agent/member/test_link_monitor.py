@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from pyroute2 import IPRoute, netns
 
-from synod.agent.member.link_monitor import OwnLink, is_running
+from synod.agent.member.link_monitor import LinkMonitor, is_running
 
 ADDRESS = "198.51.100.7"
 """For documentation (RFC 5737)."""
@@ -64,7 +64,7 @@ async def test_a_pulled_cable_is_told_and_so_is_its_return(kernel: IPRoute) -> N
     for name in ("near", "far"):
         switch(kernel, name, "up")
     notes = Notes()
-    watching = asyncio.create_task(OwnLink(ADDRESS, notes.note).run())
+    watching = asyncio.create_task(LinkMonitor(ADDRESS, notes.note).run())
     try:
         await asyncio.to_thread(lambda: None)
         async with asyncio.timeout(WAIT_SEC):
@@ -84,7 +84,7 @@ async def test_a_pulled_cable_is_told_and_so_is_its_return(kernel: IPRoute) -> N
 async def test_an_address_that_is_nowhere_here_says_nothing(kernel: IPRoute) -> None:
     assert is_running("192.0.2.1") is None
     notes = Notes()
-    watching = asyncio.create_task(OwnLink("192.0.2.1", notes.note).run())
+    watching = asyncio.create_task(LinkMonitor("192.0.2.1", notes.note).run())
     switch(kernel, "near", "up")
     switch(kernel, "near", "down")
     await asyncio.wait([watching], timeout=0.3)

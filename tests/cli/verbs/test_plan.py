@@ -8,7 +8,16 @@ from pathlib import Path
 import pytest
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.model.commands import Desired, DrainNode, Found, NodeState, ReportSpecs, SetNode, SpecReport, Wish
+from synod.model.commands import (
+    Desired,
+    DrainNode,
+    InitCluster,
+    NodeState,
+    ReportSpecs,
+    SetDesired,
+    SetNode,
+    SpecReport,
+)
 from synod.model.rows import Grant, NodeRow, Row
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
@@ -22,10 +31,10 @@ def answer(*, is_drained: bool = False) -> bytes:
     """Describe a cluster of one node, which db.service avoids, though somebody has started it."""
     state, spec = ClusterState(), UnitSpec(unit=DB, avoid_nodes=(NODE,))
     for index, command in enumerate((
-        Found(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
+        InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
         SetNode(node=NODE, state=NodeState.ONLINE, boot="1"),
         ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),)),
-        Wish(unit=DB, desired=Desired.STARTED, node=NODE),
+        SetDesired(unit=DB, desired=Desired.STARTED, node=NODE),
         DrainNode(node=NODE, is_drained=is_drained),
     )[: 5 if is_drained else 4]):  # fmt: skip
         assert not state.apply(command, index + 1).refusal

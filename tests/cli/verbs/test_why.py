@@ -17,14 +17,14 @@ from synod.log.wal.wal import Wal, create
 from synod.model.commands import (
     Desired,
     DrainNode,
-    Found,
-    GrantOrder,
+    InitCluster,
+    NewGrant,
     NodeState,
     Plan,
     ReportSpecs,
+    SetDesired,
     SetNode,
     SpecReport,
-    Wish,
     encode_command,
 )
 from synod.model.snapshot import encode_state
@@ -48,11 +48,11 @@ def image(*, is_drained: bool = False, avoids: bool = False, is_wanted: bool = T
     state = ClusterState()
     spec = UnitSpec(unit=DB, avoid_nodes=(NODE,) if avoids else ())
     for index, command in enumerate((
-        Found(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
+        InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f"),
         SetNode(node=NODE, state=NodeState.ONLINE, boot="1"),
         ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),)),
         DrainNode(node=NODE, is_drained=is_drained),
-        Wish(unit=DB, desired=Desired.STARTED if is_wanted else Desired.STOPPED, node=NODE),
+        SetDesired(unit=DB, desired=Desired.STARTED if is_wanted else Desired.STOPPED, node=NODE),
     )):  # fmt: skip
         assert not state.apply(command, index + 1).refusal
     return b64encode(encode_state(state)).decode()
@@ -106,13 +106,13 @@ def history(root: Path) -> None:
     log.parent.mkdir(parents=True)
     create(log, owner)
     wal, _ = Wal.open(log, owner)
-    grant = GrantOrder(unit=DB, instance=0, node=NODE)
+    grant = NewGrant(unit=DB, instance=0, node=NODE)
     spec = UnitSpec(unit=DB)
     for index, (year, command) in enumerate((
-        (2000, Found(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f")),
+        (2000, InitCluster(cluster="c", cluster_id="i", node=NODE, address="a", port=1, fingerprint="f")),
         (2000, SetNode(node=NODE, state=NodeState.ONLINE, boot="1")),
         (2000, ReportSpecs(node=NODE, reports=(SpecReport(unit=DB, spec=spec),))),
-        (2001, Wish(unit=DB, desired=Desired.STARTED, node=NODE)),
+        (2001, SetDesired(unit=DB, desired=Desired.STARTED, node=NODE)),
         (2001, Plan(revision=4, grants=(grant,), revokes=())),
         (2002, DrainNode(node=NODE, is_drained=True)),
     ), 1):  # fmt: skip

@@ -4,18 +4,18 @@ from pathlib import Path
 from synod.base.ids import NodeName
 from synod.config.fence import FenceConfig, parse_device
 from synod.host.fence.agent import Confirmed, Failed
-from synod.host.fence.registry import FenceRegister
+from synod.host.fence.registry import FenceRegistry
 
 NODE1, NODE2, NODE3 = NodeName("node1"), NodeName("node2"), NodeName("node3")
 
 
-def register(agents, *nodes: str, problems: tuple[str, ...] = ()) -> FenceRegister:
+def register(agents, *nodes: str, problems: tuple[str, ...] = ()) -> FenceRegistry:
     devices = []
     for number, names in enumerate(nodes):
         text = f"[Device]\nAgent=fence_test\nNodes={names}\nAction=reboot\n"
         devices.append(parse_device(Path(f"/etc/synod/fence.d/d{number}.fence"), text.encode())[0])
     config = FenceConfig(devices=tuple(devices), problems=problems)
-    return FenceRegister(config, path=f"{agents.directory}:/usr/bin:/bin")
+    return FenceRegistry(config, path=f"{agents.directory}:/usr/bin:/bin")
 
 
 async def test_each_node_has_its_device(agents):

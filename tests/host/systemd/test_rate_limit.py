@@ -8,7 +8,7 @@ import pytest
 
 from synod.base.errors import TimedOutError
 from synod.host.systemd import rate_limit
-from synod.host.systemd.rate_limit import BURST, Pace
+from synod.host.systemd.rate_limit import BURST, RateLimit
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +30,7 @@ async def admit(count, *, is_answered=True):
         await one.admit()
         heard.append(number)
 
-    one = Pace(ping)
+    one = RateLimit(ping)
     await asyncio.gather(*map(call, range(count)))
     return heard
 
@@ -43,7 +43,7 @@ async def test_jobs_go_in_bursts_and_in_order(is_answered):
 
 
 async def test_after_a_rest_of_their_own_they_wait_for_nothing():
-    one = Pace(lambda: pytest.fail("PID 1 was asked"))
+    one = RateLimit(lambda: pytest.fail("PID 1 was asked"))
     for _ in range(2):
         for _ in range(BURST):
             await one.admit()
@@ -52,7 +52,7 @@ async def test_after_a_rest_of_their_own_they_wait_for_nothing():
 
 async def test_no_job_is_enqueued_before_its_turn(manager, systemd, monkeypatch):
     turn = asyncio.Event()
-    monkeypatch.setattr(Pace, "admit", lambda _: turn.wait())
+    monkeypatch.setattr(RateLimit, "admit", lambda _: turn.wait())
     systemd.add("db.service")
     stop = asyncio.ensure_future(manager.stop_unit("db.service", urgent=True))
     for _ in range(2):

@@ -11,8 +11,8 @@ from synod.log.etcd.machine import EtcdLog
 from synod.log.protocol.effects import Ask, Committed, Effect
 from synod.log.protocol.entries import Entry
 from synod.log.protocol.events import Answered, Event, Outcome
-from synod.sim.core.clock import Dice
-from synod.sim.fuzz import Storm, make_storm
+from synod.sim.core.clock import Rng
+from synod.sim.fuzz import FuzzRun, make_fuzz_run
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
@@ -45,8 +45,8 @@ class Service:
 
     def __init__(self, seed: object) -> None:
         self.etcd = Etcd()
-        self.dice = Dice("service", seed)
-        self.runs_on_nodes = self.dice.chance(0.5)
+        self.rng = Rng("service", seed)
+        self.runs_on_nodes = self.rng.chance(0.5)
         """Whether its members run on the nodes of the cluster, so that it shares their fate."""
         self.cut: dict[NodeName, int] = {}
         """Who does not reach it, until when."""
@@ -62,14 +62,14 @@ class Service:
     @property
     def term(self) -> int:
         """Return the term of the newest leader that any node knows."""
-        return max(one.agent.node.ledger.term for one in self.world.machines.values() if one.agent)
+        return max(one.agent.node.log_core.term for one in self.world.machines.values() if one.agent)
 
     def make_node(self, **options: object) -> Node:
         """Make a node as the simulator does, with a log in etcd."""
         log = Watched(
             name=options["name"],
             prefix="/synod/sim",
-            entropy=self.dice.fork(options["name"], options["boot"], options["agent"]),
+            entropy=self.rng.fork(options["name"], options["boot"], options["agent"]),
             is_new=True,
             durable=self.world.machines[options["name"]].disk.stored.durable,
         )
@@ -137,10 +137,10 @@ class Service:
 
         self._later(arrive)
         if ask.path != "watch":
-            self.world.clock.after(ask.patience, lambda: answer(Outcome.UNKNOWN, {}))
+            self.world.clock.after(ask.timeout_usec, lambda: answer(Outcome.UNKNOWN, {}))
 
     def _later(self, action) -> None:  # type: ignore[no-untyped-def]
-        self.world.clock.after(self.dice.between(DELAY_USEC // 10, DELAY_USEC), action)
+        self.world.clock.after(self.rng.between(DELAY_USEC // 10, DELAY_USEC), action)
 
     def _tell(self) -> None:
         for number, (agent, ask, seen) in list(self._watches.items()):
@@ -154,19 +154,19 @@ class Service:
         self.world.clock.after(1, lambda: agent.step(event))
 
 
-def make_etcd_storm(seed: int) -> tuple[Storm, Service]:
+def make_etcd_fuzz_run(seed: int) -> tuple[FuzzRun, Service]:
     """Draw the storm that a seed means for the embedded engine as well, and troubles with etcd."""
     service = Service(seed)
-    storm = make_storm(seed, make_node=service.make_node)
-    service.serve(storm.world)
-    span = sum(deed.after_usec for deed in storm.deeds)
-    names = list(storm.world.machines)
-    for _ in range(service.dice.pick((0, 0, 3, 8))):
-        victims = names if service.dice.chance(0.3) else [service.dice.pick(names)]
-        until = service.dice.pick((300, 1500, 8000)) * USEC_PER_MSEC
+    fuzz_run = make_fuzz_run(seed, make_node=service.make_node)
+    service.serve(fuzz_run.world)
+    span = sum(fault.after_usec for fault in fuzz_run.faults)
+    names = list(fuzz_run.world.machines)
+    for _ in range(service.rng.pick((0, 0, 3, 8))):
+        victims = names if service.rng.chance(0.3) else [service.rng.pick(names)]
+        until = service.rng.pick((300, 1500, 8000)) * USEC_PER_MSEC
 
         def cut(victims: list[NodeName] = victims, until: int = until) -> None:
-            service.cut |= dict.fromkeys(victims, storm.world.clock.now + until)
+            service.cut |= dict.fromkeys(victims, fuzz_run.world.clock.now + until)
 
-        storm.world.clock.after(5 * USEC_PER_SEC + service.dice.below(span + 1), cut)
-    return storm, service
+        fuzz_run.world.clock.after(5 * USEC_PER_SEC + service.rng.below(span + 1), cut)
+    return fuzz_run, service

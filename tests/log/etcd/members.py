@@ -16,7 +16,7 @@ from synod.log.protocol.events import Compact, Event, Propose, Tick
 from synod.log.runtime.etcd_gateway import Gateway
 from tests.log.etcd.checks import Judge
 from tests.log.etcd.servers import Servers
-from tests.log.etcd.world import Dice, Host
+from tests.log.etcd.world import Host, Rng
 
 WAIT_SEC = 20.0
 
@@ -39,7 +39,7 @@ class Member(Host):
     def __init__(self, name: str, servers: Servers, judge: Judge) -> None:
         super().__init__(NodeName(name))
         self.judge = judge
-        self.log = EtcdLog(name=self.name, prefix="/synod/test", entropy=Dice((name, now())), is_new=True)
+        self.log = EtcdLog(name=self.name, prefix="/synod/test", entropy=Rng((name, now())), is_new=True)
         self.gateway = Gateway(servers.endpoints, tls(servers), self.feed)
         self.committed: dict[ReqId, None] = {}
         self.sequence = 0

@@ -11,7 +11,7 @@ from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
 from synod.sim.fuzz import play
 from synod.sim.world import World
-from tests.log.etcd.cluster import Service, make_etcd_storm
+from tests.log.etcd.cluster import Service, make_etcd_fuzz_run
 
 DB = UnitName("db.service")
 WEB = UnitName("web.service")
@@ -19,8 +19,8 @@ WEB = UnitName("web.service")
 
 @pytest.mark.parametrize("seed", range(40))
 def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(seed: int) -> None:
-    storm, _ = make_etcd_storm(seed)
-    play(storm)
+    fuzz_run, _ = make_etcd_fuzz_run(seed)
+    play(fuzz_run)
 
 
 @pytest.fixture

@@ -3,24 +3,24 @@
 
 import pytest
 
-from tests.log.etcd.world import Storm
+from tests.log.etcd.world import FuzzRun
 
 SEEDS = 100
 PER_TEST = 25
 
 
-def weather(seed: int, troubles: int = 80) -> Storm:
-    storm = Storm(seed)
+def fault_rates(seed: int, troubles: int = 80) -> FuzzRun:
+    fuzz_run = FuzzRun(seed)
     try:
-        storm.rage(troubles)
-        storm.calm()
+        fuzz_run.rage(troubles)
+        fuzz_run.calm()
     except AssertionError as error:
-        error.add_note(f"seed={seed} time={storm.now}")
+        error.add_note(f"seed={seed} time={fuzz_run.now}")
         raise
-    return storm
+    return fuzz_run
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
-def test_no_storm_breaks_a_property_and_the_nodes_recover(first: int) -> None:
+def test_no_fuzz_run_breaks_a_property_and_the_nodes_recover(first: int) -> None:
     for seed in range(first, first + PER_TEST):
-        weather(seed)
+        fault_rates(seed)

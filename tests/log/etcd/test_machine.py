@@ -44,7 +44,7 @@ from synod.log.protocol.membership import Operation
 from synod.log.protocol.stored import Stored
 from synod.log.protocol.timing import PAYLOAD_BYTES_MAX
 from tests.log.etcd.model import Etcd
-from tests.log.etcd.world import Dice
+from tests.log.etcd.world import Rng
 
 KEYS = Keys("/p")
 PEER = NodeName("b")
@@ -58,7 +58,7 @@ class Alone:
     ) -> None:
         self.etcd = etcd if etcd is not None else Etcd()
         self.log = EtcdLog(
-            name=NodeName("a"), prefix="/p", entropy=Dice(1), is_new=is_new, durable=durable
+            name=NodeName("a"), prefix="/p", entropy=Rng(1), is_new=is_new, durable=durable
         )
         self.disk = Stored(durable)
         self.now = Usec(self.etcd.now + USEC_PER_SEC)
@@ -196,7 +196,7 @@ def test_a_missed_word_of_the_leader_makes_it_read_everything_anew(alone: Alone)
 @pytest.mark.parametrize(
     ("harm", "reason"),
     [
-        (txn(delete(KEYS.entries, KEYS.heir)), "of 1 batches 0 are there"),
+        (txn(delete(KEYS.entries, KEYS.successor)), "of 1 batches 0 are there"),
         (txn(delete(KEYS.entries, "/q")), "has forgotten entries under '/p/entries/'"),
         (txn(put(KEYS.anchor, b"?")), "'/p/snapshot' in etcd is not understood"),
         (txn(put(f"{KEYS.entries}x", b"?"), put(KEYS.newest)), "does a newer version run on another node?"),
@@ -236,7 +236,7 @@ def answer_nothing(log: EtcdLog) -> list[Effect]:
 def test_a_node_that_starts_without_etcd_knows_what_it_knew(recording: Alone) -> None:
     durable = recording.disk.durable
     assert durable.snapshot is not None
-    log = EtcdLog(name=NodeName("a"), prefix="/p", entropy=Dice(2), durable=durable)
+    log = EtcdLog(name=NodeName("a"), prefix="/p", entropy=Rng(2), durable=durable)
     state, entry = answer_nothing(log)
     assert state == Install(index=Index(2), term=recording.log.term, state=b"state")
     assert isinstance(entry, Committed)
@@ -254,7 +254,7 @@ def test_with_etcd_back_it_goes_on_after_that(recording: Alone) -> None:
 
 
 def test_a_snapshot_is_made_of_what_was_recalled(recording: Alone) -> None:
-    log = EtcdLog(name=NodeName("a"), prefix="/p", entropy=Dice(2), durable=recording.disk.durable)
+    log = EtcdLog(name=NodeName("a"), prefix="/p", entropy=Rng(2), durable=recording.disk.durable)
     log.step(Tick(), Usec(1))
     (write,) = log.step(Compact(index=Index(3), state=b"later"), Usec(2))
     assert isinstance(write, Persist)

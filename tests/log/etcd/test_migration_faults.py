@@ -11,7 +11,7 @@ from synod.base.ids import Index, NodeName, Term, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.engine.node import Node
 from synod.engine.protocol.effects import LogClosed
-from synod.engine.protocol.requests import MoveLog, SayAttribute
+from synod.engine.protocol.requests import AttributeRequest, MoveLog
 from synod.log.etcd.keys import Anchor, Keys, encode_value
 from synod.log.etcd.requests import TXN, is_created_at, put, read, txn
 from synod.log.protocol.entries import Entry
@@ -80,14 +80,14 @@ class Move(Service):
         if machine.name not in self.moved:
             self.moved[machine.name] = None
             machine.kill_agent()
-            machine.disk = Disk(machine.clock, machine.dice)  # where its own log was stays as it is
+            machine.disk = Disk(machine.clock, machine.rng)  # where its own log was stays as it is
 
 
-def misfortune(move: Move) -> None:
+def fault(move: Move) -> None:
     """Do one thing that may happen to a node at the worst moment."""
-    world, dice = move.world, move.dice
-    machine = world.machines[dice.pick(tuple(world.machines))]
-    match dice.pick(("kill", "power", "isolate", "etcd", "freeze", "heal")):
+    world, rng = move.world, move.rng
+    machine = world.machines[rng.pick(tuple(world.machines))]
+    match rng.pick(("kill", "power", "isolate", "etcd", "freeze", "heal")):
         case "kill":
             machine.kill_agent()
         case "power":
@@ -95,9 +95,9 @@ def misfortune(move: Move) -> None:
         case "isolate":
             world.network.isolate(lambda name: name == machine.name, tuple(world.machines))
         case "etcd":
-            move.cut[machine.name] = world.clock.now + dice.pick((1, 12)) * USEC_PER_SEC
+            move.cut[machine.name] = world.clock.now + rng.pick((1, 12)) * USEC_PER_SEC
         case "freeze":
-            machine.freeze_agent(dice.pick((1, 4)) * USEC_PER_SEC)
+            machine.freeze_agent(rng.pick((1, 4)) * USEC_PER_SEC)
         case _:
             world.network.heal_all()
 
@@ -108,7 +108,7 @@ def formed(seed: object) -> Move:
     world = World(seed, "abc", [UnitSpec(unit=unit) for unit in UNITS], make_node=move.make_node)
     move.serve(world)
     world.form()
-    world.run_until(lambda: len(world["a"].agent.node.ledger.voters) == 3, "three voters")
+    world.run_until(lambda: len(world["a"].agent.node.log_core.voters) == 3, "three voters")
     for unit in UNITS:
         world.wait(world.systemctl("a", "start", unit))
     return move
@@ -137,15 +137,15 @@ def test_a_majority_that_etcd_does_not_reach_holds_nothing(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_a_log_moves_through_any_misfortune(seed: int) -> None:
+def test_a_log_moves_through_any_fault(seed: int) -> None:
     move = formed(seed)
     world = move.world
-    world.wait(world.synodctl("b", SayAttribute(node=NodeName("c"), name="rack", value="7")))
+    world.wait(world.synodctl("b", AttributeRequest(node=NodeName("c"), name="rack", value="7")))
     world.synodctl("b", MoveLog(successor="etcd"))
-    for _ in range(move.dice.pick((0, 1, 4, 8))):
-        world.run(move.dice.below(600) * USEC_PER_MSEC)
-        misfortune(move)
-    world.run(move.dice.pick((0, 15)) * USEC_PER_SEC)
+    for _ in range(move.rng.pick((0, 1, 4, 8))):
+        world.run(move.rng.below(600) * USEC_PER_MSEC)
+        fault(move)
+    world.run(move.rng.pick((0, 15)) * USEC_PER_SEC)
     calm(world)
     move.cut.clear()
     attend(world)

@@ -12,8 +12,8 @@ import pytest
 from synod.base.ids import Index
 from synod.log.etcd import election, reader
 from synod.log.etcd.cache import Trail
-from synod.log.etcd.election import Office
-from synod.log.etcd.read_index import Looks
+from synod.log.etcd.election import Election
+from synod.log.etcd.read_index import ReadIndex
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.responses import Answer
 from synod.log.etcd.state import Refusal
@@ -22,7 +22,7 @@ from synod.log.protocol.dedup import EffectiveRequests
 from synod.log.protocol.effects import Committed
 from synod.log.protocol.entries import ReqId
 from tests.log.etcd.checks import ViolationError
-from tests.log.etcd.test_fuzz import weather
+from tests.log.etcd.test_fuzz import fault_rates
 
 Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}
@@ -48,7 +48,7 @@ def gap_in_the_watch_is_overlooked(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("quiet")
 def leader_confirms_on_and_on_without_a_word(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Office, "mark", ())
+    patch.setattr(Election, "mark", ())
 
 
 @caught_by("quiet")
@@ -58,23 +58,23 @@ def successor_counts_from_the_last_word(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("quiet")
 def leader_confirms_whoever_leads(patch: pytest.MonkeyPatch) -> None:
-    learn = Looks._learn
+    learn = ReadIndex._learn
 
-    def careless(self: Looks, answer: Answer, tokens: list[int], _: int | None) -> None:
+    def careless(self: ReadIndex, answer: Answer, tokens: list[int], _: int | None) -> None:
         learn(self, answer, tokens, None)
 
-    patch.setattr(Looks, "_learn", careless)
+    patch.setattr(ReadIndex, "_learn", careless)
 
 
 @caught_by("linearizable read")
 def read_does_not_wait_for_what_is_on_its_way(patch: pytest.MonkeyPatch) -> None:
-    learn = Looks._learn
+    learn = ReadIndex._learn
 
-    def careless(self: Looks, answer: Answer, tokens: list[int], created: int | None) -> None:
+    def careless(self: ReadIndex, answer: Answer, tokens: list[int], created: int | None) -> None:
         learn(self, answer, tokens, created)
         self._known = dict.fromkeys(self._known, 0)
 
-    patch.setattr(Looks, "_learn", careless)
+    patch.setattr(ReadIndex, "_learn", careless)
 
 
 @caught_by("exactly once")
@@ -123,7 +123,7 @@ def host_is_told_again_what_its_disk_knew(patch: pytest.MonkeyPatch) -> None:
 def hunt() -> ViolationError:
     for seed in SEEDS:
         try:
-            weather(seed, troubles=TROUBLES)
+            fault_rates(seed, troubles=TROUBLES)
         except ViolationError as violation:
             return violation
         except AssertionError as stalled:

@@ -70,7 +70,9 @@ async def test_a_late_node_begins_with_the_snapshot_whoever_forgot_the_history(e
                 await delivered(nodes, [nodes[0].propose()])
             leader(nodes).compact()
             await until(lambda: snapshots(etcd) == count, "a snapshot")  # noqa: B023
-        kept = etcd.ask(TXN, txn(read(KEYS.entries, KEYS.heir)))["responses"][0]["response_range"]["count"]
+        kept = etcd.ask(TXN, txn(read(KEYS.entries, KEYS.successor)))["responses"][0]["response_range"][
+            "count"
+        ]
         assert int(kept) < 80
         assert "error" not in etcd.ask(COMPACTION, compaction(nodes[0].log._reader.revision))
         late = Member("node-late", etcd, nodes[0].judge)
@@ -90,15 +92,15 @@ def snapshots(etcd: Servers) -> int:
 async def test_who_leads_may_hand_over_or_vanish(etcd: Servers) -> None:
     async with members(etcd, "abc") as nodes:
         old = leader(nodes)
-        heir = next(node for node in nodes if node is not old)
-        old.feed(TransferLeadership(to=heir.name))
-        await until(lambda: heir.log.leader == heir.name, "the heir leads")
-        term = heir.log.term
-        nodes.remove(heir)
-        await heir.stop()
-        await until(lambda: nodes[0].log.leader not in (None, heir.name), "somebody else leads")
+        successor = next(node for node in nodes if node is not old)
+        old.feed(TransferLeadership(to=successor.name))
+        await until(lambda: successor.log.leader == successor.name, "the heir leads")
+        term = successor.log.term
+        nodes.remove(successor)
+        await successor.stop()
+        await until(lambda: nodes[0].log.leader not in (None, successor.name), "somebody else leads")
         assert nodes[0].log.term > term
-        heir.judge.forget(heir.name)
+        successor.judge.forget(successor.name)
         nodes[0].feed(ReadIndexRequest(token=1))
         await until(lambda: nodes[0].judge.reads, "a read")
 

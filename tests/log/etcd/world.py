@@ -31,7 +31,7 @@ from tests.log.etcd.model import Etcd, Json
 MSEC = 1000
 
 
-class Dice:
+class Rng:
     """Entropy from a seed."""
 
     def __init__(self, seed: object) -> None:
@@ -68,22 +68,22 @@ class Host:
         self.states[self.applied] = self.state
 
 
-class Storm:
+class FuzzRun:
     """All hosts, etcd and the judge."""
 
     def __init__(self, seed: int, nodes: int | None = None) -> None:
         self.seed = seed
-        self.dice = random.Random(f"etcd {seed}")
+        self.rng = random.Random(f"etcd {seed}")
         self.now = Usec(1_000_000)
         self.etcd = Etcd()
         self.judge = Judge()
-        count = nodes if nodes is not None else self.dice.choice([1, 2, 3, 3, 4])
+        count = nodes if nodes is not None else self.rng.choice([1, 2, 3, 3, 4])
         self.hosts = {NodeName(f"n{number}"): Host(NodeName(f"n{number}")) for number in range(1, count + 1)}
         for host in self.hosts.values():
-            host.disk = Disk(self, clock.Dice("disk", seed, host.name))
-        self.loss = self.dice.choice([0.0, 0.02, 0.2])
-        self.delay = self.dice.choice([2, 20, 300]) * MSEC
-        self.omission = self.dice.choice([0.0, 0.0, 0.05, 0.3])
+            host.disk = Disk(self, clock.Rng("disk", seed, host.name))
+        self.loss = self.rng.choice([0.0, 0.02, 0.2])
+        self.delay = self.rng.choice([2, 20, 300]) * MSEC
+        self.omission = self.rng.choice([0.0, 0.0, 0.05, 0.3])
         """How often a watch breaks its promise and leaves something out."""
         self.is_etcd_up = True
         self.requests: dict[NodeName, tuple[int, int, Json]] = {}
@@ -115,12 +115,12 @@ class Storm:
         host.boot += 1
         host.is_up, host.paused_until, host.inbox = True, 0, []
         host.state, host.applied, host.states = b"", Index(0), {}
-        if self.dice.random() < 0.5:
+        if self.rng.random() < 0.5:
             host.disk.wipe()  # its record was damaged, or there is none yet
         host.log = EtcdLog(
             name=host.name,
             prefix="/synod/test",
-            entropy=Dice((self.seed, host.name, host.boot)),
+            entropy=Rng((self.seed, host.name, host.boot)),
             is_new=True,
             durable=host.disk.stored.durable,
         )
@@ -219,14 +219,14 @@ class Storm:
             self.etcd.pass_time(self.now)
             said = self.etcd.ask(effect.path, dict(effect.body))
             self.tell_all()
-            if self.dice.random() >= self.loss:
-                self.after(self.dice.randrange(self.delay), lambda: answer(*said))
+            if self.rng.random() >= self.loss:
+                self.after(self.rng.randrange(self.delay), lambda: answer(*said))
 
-        if self.dice.random() >= self.loss:
-            self.after(self.dice.randrange(self.delay), arrive)
-        elif self.dice.random() < 0.3:
+        if self.rng.random() >= self.loss:
+            self.after(self.rng.randrange(self.delay), arrive)
+        elif self.rng.random() < 0.3:
             self.after(0, lambda: answer(Outcome.REFUSED, {"message": "nobody is there"}))
-        self.after(effect.patience, lambda: answer(Outcome.UNKNOWN, {}))
+        self.after(effect.timeout_usec, lambda: answer(Outcome.UNKNOWN, {}))
 
     def watch(self, host: Host, effect: Ask) -> None:
         host.watch = effect.call
@@ -246,7 +246,7 @@ class Storm:
             self.requests[host.name] = (effect.call, boot, request)
             return self.tell(host)
 
-        self.after(self.dice.randrange(self.delay), begin)
+        self.after(self.rng.randrange(self.delay), begin)
 
     def tell_all(self) -> None:
         for host in self.hosts.values():
@@ -259,7 +259,7 @@ class Storm:
             return
         for body in self.etcd.see(request, host.seen):
             host.seen = int(body["header"]["revision"])
-            if self.dice.random() < self.omission:
+            if self.rng.random() < self.omission:
                 continue
             self._later_in_order(host, call, boot, body)
 
@@ -271,7 +271,7 @@ class Storm:
             if queue and host.is_up and host.boot == boot and host.watch == call:
                 self.step(host, Answered(call=call, status=Outcome.DONE, body=queue.pop(0)))
 
-        self.after(self.dice.randrange(self.delay), arrive)
+        self.after(self.rng.randrange(self.delay), arrive)
 
     # Misfortune
 
@@ -286,10 +286,10 @@ class Storm:
 
     def trouble(self) -> None:
         """Do one thing that callers or fate may do."""
-        host = self.dice.choice(list(self.hosts.values()))
+        host = self.rng.choice(list(self.hosts.values()))
         if host.is_up:
-            self.dice.choices(list(_TROUBLES.values()), list(_TROUBLES))[0](self, host)
-        elif self.dice.random() < 0.3:
+            self.rng.choices(list(_TROUBLES.values()), list(_TROUBLES))[0](self, host)
+        elif self.rng.random() < 0.3:
             self.boot(host)
 
     def renew(self) -> None:
@@ -297,31 +297,31 @@ class Storm:
         for host in self.up():
             if host.log.leader == host.name:
                 self.read(host)
-        self.after(self.dice.randrange(200 * MSEC), self.renew)
+        self.after(self.rng.randrange(200 * MSEC), self.renew)
 
     def read(self, host: Host) -> None:
-        self.step(host, ReadIndexRequest(token=self.dice.randrange(1 << 40)))
+        self.step(host, ReadIndexRequest(token=self.rng.randrange(1 << 40)))
 
     def retry(self, _: Host) -> None:
         if self._retry:
-            host, boot, req = self._retry.pop(self.dice.randrange(len(self._retry)))
+            host, boot, req = self._retry.pop(self.rng.randrange(len(self._retry)))
             if host.is_up and host.boot == boot:
                 self.step(host, Propose(req=req, payload=str(req.seq).encode()))
 
     def transfer(self, host: Host) -> None:
-        self.step(host, TransferLeadership(to=self.dice.choice(list(self.hosts))))
+        self.step(host, TransferLeadership(to=self.rng.choice(list(self.hosts))))
 
     def compact(self, host: Host) -> None:
         """Offer the state after one of the last entries."""
         if host.states:
-            index = self.dice.choice(list(host.states)[-4:])
+            index = self.rng.choice(list(host.states)[-4:])
             self.step(host, Compact(index=index, state=host.states[index]))
 
     def forget_history(self, _: Host) -> None:
-        self.etcd.ask("kv/compaction", {"revision": str(self.dice.randrange(1, self.etcd.revision + 1))})
+        self.etcd.ask("kv/compaction", {"revision": str(self.rng.randrange(1, self.etcd.revision + 1))})
 
     def pause(self, host: Host) -> None:
-        host.paused_until = self.now + self.dice.choice([100, 1000, 4000]) * MSEC
+        host.paused_until = self.now + self.rng.choice([100, 1000, 4000]) * MSEC
 
     def break_disk(self, host: Host) -> None:
         host.disk.is_broken = True
@@ -357,13 +357,13 @@ class Storm:
             self.boot(host)
         self.renew()
         for _ in range(troubles):
-            self.run(self.dice.randrange(pause))
+            self.run(self.rng.randrange(pause))
             self.trouble()
 
     def calm(self) -> None:
         """Repair everything and require that the nodes get to work again and agree."""
         self.loss, self.delay, self.omission = 0.0, 3 * MSEC, 0.0
-        self.heal(self.dice.choice(list(self.hosts.values())))
+        self.heal(self.rng.choice(list(self.hosts.values())))
         for host in self.hosts.values():
             if not host.is_up:
                 self.boot(host)
@@ -378,8 +378,8 @@ class Storm:
         assert all(host.log.quorate for host in self.up())
 
 
-_TROUBLES: dict[float, Callable[[Storm, Host], object]] = {  # by weight, all different
-    40: Storm.propose, 15: Storm.read, 12: Storm.retry, 8: Storm.compact, 7.8: Storm.heal,
-    6: Storm.forget_history, 5: Storm.crash, 4.9: Storm.end_watch, 4: Storm.cut, 3.9: Storm.pause,
-    3.8: Storm.transfer, 2: Storm.stop_etcd, 1.9: Storm.forget_watch, 1: Storm.break_disk,
+_TROUBLES: dict[float, Callable[[FuzzRun, Host], object]] = {  # by weight, all different
+    40: FuzzRun.propose, 15: FuzzRun.read, 12: FuzzRun.retry, 8: FuzzRun.compact, 7.8: FuzzRun.heal,
+    6: FuzzRun.forget_history, 5: FuzzRun.crash, 4.9: FuzzRun.end_watch, 4: FuzzRun.cut, 3.9: FuzzRun.pause,
+    3.8: FuzzRun.transfer, 2: FuzzRun.stop_etcd, 1.9: FuzzRun.forget_watch, 1: FuzzRun.break_disk,
 }  # fmt: skip

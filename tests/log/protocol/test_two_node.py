@@ -16,7 +16,7 @@ ALONE = Configuration(voters=(A,), learners=(B,))
 VIEWS = (Configuration(voters=(A, B)), ALONE)
 
 
-class Dice:
+class Rng:
     def __init__(self, seed: int) -> None:
         self._random = Random(seed)
 
@@ -30,7 +30,7 @@ def after_a_crash(name: NodeName, *payloads: bytes) -> Raft:
     more = [Entry(index=Index(at), term=Term(1), payload=text, req=ReqId(client=A, boot="1", seq=at))
             for at, text in enumerate(payloads, 3)]  # fmt: skip
     durable = Durable(hard_state=HardState(term=Term(1), vote=A), entries=(*views, *more))
-    return Raft(name=name, entropy=Dice(len(name)), durable=durable, initial=ALONE)
+    return Raft(name=name, entropy=Rng(len(name)), durable=durable, initial=ALONE)
 
 
 def play(nodes: dict[NodeName, Raft], rounds: int) -> None:

@@ -19,7 +19,7 @@ from synod.log.protocol.quorum import reached
 from synod.log.protocol.two_node import partner
 from synod.log.raft.clients import Clients
 from synod.log.raft.election import Election
-from synod.log.raft.follower import Following
+from synod.log.raft.follower import Follower
 from synod.log.raft.leader import Leadership
 from synod.log.raft.machine import Raft
 from synod.log.raft.read_index import Barrier, Readers
@@ -54,13 +54,13 @@ def repeated_vote_counts_twice(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("quiet")
 def vote_forgets_whom_it_confirmed(patch: pytest.MonkeyPatch) -> None:
-    acknowledge = Following._acknowledge
+    acknowledge = Follower._acknowledge
 
-    def careless(self: Following, peer: NodeName) -> None:
+    def careless(self: Follower, peer: NodeName) -> None:
         before = self._state.confirmed_at
         acknowledge(self, peer)
         self._state.confirmed_at = before
-    patch.setattr(Following, "_acknowledge", careless)
+    patch.setattr(Follower, "_acknowledge", careless)
 
 
 @caught_by("leader completeness", "state machine safety")
@@ -97,7 +97,7 @@ def leader_counts_its_own_copy_before_it_is_durable(patch: pytest.MonkeyPatch) -
 
 @caught_by("acknowledged before durable", "durability", "leader completeness", "state machine safety")
 def overlapping_entries_truncate_without_a_conflict(patch: pytest.MonkeyPatch) -> None:
-    def careless(self: Following, entries: tuple[Entry, ...]) -> bool:
+    def careless(self: Follower, entries: tuple[Entry, ...]) -> bool:
         state = self._state
         if entries and entries[0].index <= state.log.last_index:
             state.log.truncate(entries[0].index)
@@ -105,15 +105,15 @@ def overlapping_entries_truncate_without_a_conflict(patch: pytest.MonkeyPatch) -
         for entry in entries:
             state.append(entry)
         return True
-    patch.setattr(Following, "merge", careless)
+    patch.setattr(Follower, "merge", careless)
 
 
 @caught_by("acknowledged before durable")
 def entries_are_acknowledged_before_persisted(patch: pytest.MonkeyPatch) -> None:
-    def careless(self: Following, peer: NodeName) -> None:
+    def careless(self: Follower, peer: NodeName) -> None:
         term = self._state.term
         self._state.send(peer, AppendAccepted(term=term, round=self._round, match=self._verified))
-    patch.setattr(Following, "_acknowledge", careless)
+    patch.setattr(Follower, "_acknowledge", careless)
 
 
 @caught_by("voted before durable", "one vote per term")
@@ -230,22 +230,22 @@ def half_of_the_voters_are_a_majority(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by(*TWO_TRUTHS)
 def follower_commits_what_the_leader_has_not_verified(patch: pytest.MonkeyPatch) -> None:
-    receive = Following.receive
+    receive = Follower.receive
 
-    def careless(self: Following, peer: NodeName, message: AppendEntries) -> None:
+    def careless(self: Follower, peer: NodeName, message: AppendEntries) -> None:
         receive(self, peer, message)
         if message.term == self._state.term:
             self._state.commit_to(min(message.commit, self._state.log.last_index))
-    patch.setattr(Following, "receive", careless)
+    patch.setattr(Follower, "receive", careless)
 
 
 @caught_by(*TWO_TRUTHS)
 def whole_log_is_acknowledged_not_what_was_verified(patch: pytest.MonkeyPatch) -> None:
-    def careless(self: Following, peer: NodeName) -> None:
+    def careless(self: Follower, peer: NodeName) -> None:
         state = self._state
         state.confirmed_at = state.now
         state.send(peer, AppendAccepted(term=state.term, round=self._round, match=state.log.stable))
-    patch.setattr(Following, "_acknowledge", careless)
+    patch.setattr(Follower, "_acknowledge", careless)
 
 
 @caught_by("election by a majority", *TWO_TRUTHS)

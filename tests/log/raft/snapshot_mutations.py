@@ -12,8 +12,8 @@ from synod.log.protocol.events import Compact
 from synod.log.protocol.messages import InstallSnapshot
 from synod.log.protocol.snapshot import Snapshot, decode_snapshot
 from synod.log.protocol.stored import Stored
-from synod.log.raft.compaction import Archive
-from synod.log.raft.follower import Following
+from synod.log.raft.compaction import Compaction
+from synod.log.raft.follower import Follower
 from synod.log.raft.snapshot_transfer import Incoming
 from synod.log.raft.state import State
 from synod.sim.log.host import Host
@@ -27,51 +27,51 @@ def snapshot_loses_the_table_of_requests(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("exactly once", "one order", "one state")
 def snapshot_has_the_table_of_requests_of_now(patch: pytest.MonkeyPatch) -> None:
-    write = Archive._write
+    write = Compaction._write
 
-    def careless(self: Archive, snapshot: Snapshot) -> None:
+    def careless(self: Compaction, snapshot: Snapshot) -> None:
         write(self, replace(snapshot, requests=self._state._delivery._requests.heard()))
-    patch.setattr(Archive, "_write", careless)
+    patch.setattr(Compaction, "_write", careless)
 
 
 @caught_by("installed before durable", "forgotten before durable", "acknowledged before durable")
 def snapshot_of_a_leader_is_used_before_it_is_durable(patch: pytest.MonkeyPatch) -> None:
-    take = Archive.take
+    take = Compaction.take
 
-    def careless(self: Archive, snapshot: Snapshot) -> None:
+    def careless(self: Compaction, snapshot: Snapshot) -> None:
         take(self, snapshot)
         self.persisted(snapshot.index)
-    patch.setattr(Archive, "take", careless)
+    patch.setattr(Compaction, "take", careless)
 
 
 @caught_by("forgotten before durable")
 def entries_are_forgotten_before_their_snapshot_is_durable(patch: pytest.MonkeyPatch) -> None:
-    def careless(self: Archive, event: Compact) -> None:
+    def careless(self: Compaction, event: Compact) -> None:
         compact(self, event)
         if self._writing:
             self._state.forget(event.index, 0)
-    compact = Archive.compact
-    patch.setattr(Archive, "compact", careless)
+    compact = Compaction.compact
+    patch.setattr(Compaction, "compact", careless)
 
 
 @caught_by("monotone commit", "order")
 def snapshot_is_installed_over_newer_commits(patch: pytest.MonkeyPatch) -> None:
-    def careless(self: Following, peer: NodeName, message: InstallSnapshot) -> None:
+    def careless(self: Follower, peer: NodeName, message: InstallSnapshot) -> None:
         if self._accept_leader(peer, message.term) and not self._state.is_installing:
             self._incoming.add(peer, message)
             snapshot = self._incoming.finish(message)
             if snapshot is not None:
                 self._state.is_installing = True
                 self._archive._write(snapshot)
-    patch.setattr(Following, "receive_piece", careless)
+    patch.setattr(Follower, "receive_piece", careless)
 
-    def install(self: Archive, index: Index) -> None:
+    def install(self: Compaction, index: Index) -> None:
         while self._writing and self._writing[0].index <= index:
             self._state.snapshot = snapshot = self._writing.popleft()
             if self._state.is_installing:
                 self._state.log.base_term = Term(0)
                 self._state.install(snapshot)
-    patch.setattr(Archive, "persisted", install)
+    patch.setattr(Compaction, "persisted", install)
 
 
 @caught_by("members")

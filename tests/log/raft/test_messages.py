@@ -28,7 +28,7 @@ from synod.log.protocol.messages import (
     is_sensible,
 )
 from synod.log.protocol.timing import BOOT_LENGTH_MAX, COUNT_MAX, PAYLOAD_BYTES_MAX
-from synod.sim.log.fuzz import make_storm
+from synod.sim.log.fuzz import make_fuzz_run
 
 NAMES = [NodeName(name) for name in ("n1", "n2", "n3", "stranger")]
 numbers = st.integers(-1, 6) | st.sampled_from([COUNT_MAX - 1, COUNT_MAX, 1 << 70])
@@ -59,7 +59,7 @@ messages: st.SearchStrategy[Message] = st.one_of(
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from(NAMES), messages), max_size=12), st.integers(0, 30))
 def test_a_peer_can_not_make_a_node_raise(received: list[tuple[NodeName, Message]], seed: int) -> None:
-    world = make_storm(seed).world
+    world = make_fuzz_run(seed).world
     for host in world.hosts.values():
         world.start(host)
     world.run(400_000)

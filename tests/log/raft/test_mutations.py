@@ -6,8 +6,8 @@ from functools import cache
 import pytest
 
 from synod.sim.core.violation import ViolationError
-from synod.sim.log.fuzz import make_storm
-from synod.sim.log.fuzz import play as weather
+from synod.sim.log.fuzz import make_fuzz_run
+from synod.sim.log.fuzz import play as fault_rates
 from tests.log.raft import host_mutations, snapshot_mutations
 from tests.log.raft.core_mutations import MUTATIONS
 from tests.log.raft.test_machine import SCRIPTS, play
@@ -28,7 +28,7 @@ def hunt() -> str:
             pass  # the mutation led the script astray
     for seed in SEEDS:
         try:
-            weather(make_storm(seed))
+            fault_rates(make_fuzz_run(seed))
         except ViolationError as violation:
             return str(violation)
         except AssertionError:

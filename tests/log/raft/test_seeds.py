@@ -6,13 +6,13 @@ import os
 import pytest
 
 from synod.sim.core.schedules import endure
-from synod.sim.log.fuzz import make_storm, play
+from synod.sim.log.fuzz import make_fuzz_run, play
 
 SEEDS = int(os.environ.get("SYNOD_SEEDS", "1000"))
 PER_TEST = 25
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
-def test_no_storm_breaks_a_property_and_the_cluster_recovers(first: int) -> None:
+def test_no_fuzz_run_breaks_a_property_and_the_cluster_recovers(first: int) -> None:
     for seed in range(first, min(first + PER_TEST, SEEDS)):
-        endure(make_storm, play, seed)
+        endure(make_fuzz_run, play, seed)

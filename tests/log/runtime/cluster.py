@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from synod.base.ids import NodeName
 from synod.log.runtime.driver import Driver
-from synod.log.runtime.embedded import Peer, RaftPerformer, open_log
+from synod.log.runtime.embedded import Peer, RaftExecutor, open_log
 from synod.log.runtime.ordered import BEGINNING, Entry, Event, OrderedLog, Position
 from synod.log.runtime.writer import FILE, create_log
 from synod.log.wal.frames import Identity
@@ -99,7 +99,7 @@ class EmbeddedCluster(Cluster):
         self._directory = directory
         self._identities = {name: _new_identity(name) for name in self.names}
         self._addresses: dict[NodeName, PeerAddress] = {}
-        self._members: dict[NodeName, tuple[RaftPerformer, Driver]] = {}
+        self._members: dict[NodeName, tuple[RaftExecutor, Driver]] = {}
         self._cut: set[NodeName] = set()
 
     async def start(self, name: NodeName) -> None:
@@ -107,11 +107,11 @@ class EmbeddedCluster(Cluster):
         if not directory.exists():
             create_log(directory, Identity(cluster="prod", node=name))
         listen = self._addresses.get(name, PeerAddress(host=LOOPBACK, port=0))
-        performer = RaftPerformer(directory, "prod", self._identities[name], listen)
-        log = open_log(performer, self.names)
+        executor = RaftExecutor(directory, "prod", self._identities[name], listen)
+        log = open_log(executor, self.names)
         log.start()
-        self._addresses[name] = PeerAddress(host=LOOPBACK, port=performer.pool.server.port)
-        self._members[name] = performer, log
+        self._addresses[name] = PeerAddress(host=LOOPBACK, port=executor.pool.server.port)
+        self._members[name] = executor, log
         self._introduce()
 
     async def crash(self, name: NodeName) -> None:
@@ -148,8 +148,8 @@ class EmbeddedCluster(Cluster):
         return tuple(self._members)
 
     def _introduce(self) -> None:
-        for name, (performer, _) in self._members.items():
-            performer.set_peers({
+        for name, (executor, _) in self._members.items():
+            executor.set_peers({
                 peer: Peer(address=address, fingerprint=fingerprint(self._identities[peer].certificate_pem))
                 for peer, address in self._addresses.items()
                 if peer != name and not self._cut & {peer, name}

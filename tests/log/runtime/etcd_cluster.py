@@ -10,7 +10,7 @@ from synod.log.etcd.requests import TXN, read, txn
 from synod.log.protocol.effects import Ask, Effect
 from synod.log.protocol.events import Answered, Outcome
 from synod.log.runtime.driver import Driver
-from synod.log.runtime.etcd import EtcdPerformer, open_log
+from synod.log.runtime.etcd import EtcdExecutor, open_log
 from synod.log.runtime.ordered import OrderedLog
 from tests.log.etcd.servers import Servers
 from tests.log.runtime.cluster import Cluster
@@ -18,7 +18,7 @@ from tests.log.runtime.cluster import Cluster
 PREFIX = "/contract"
 
 
-class Cable(EtcdPerformer):
+class Cable(EtcdExecutor):
     """A way to etcd that can be cut."""
 
     is_cut = False
@@ -46,10 +46,10 @@ class EtcdCluster(Cluster):
         number = self.names.index(name)
         self._servers.start(number)
         near = [*self._servers.endpoints[number:], *self._servers.endpoints[:number]]
-        performer = Cable(near, None)
-        log = open_log(performer, name, PREFIX, is_new=True)
+        executor = Cable(near, None)
+        log = open_log(executor, name, PREFIX, is_new=True)
         log.start()
-        self._members[name] = performer, log
+        self._members[name] = executor, log
 
     async def crash(self, name: NodeName) -> None:
         self._servers.kill(self.names.index(name))

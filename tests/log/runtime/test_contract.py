@@ -56,7 +56,7 @@ async def insist(log: OrderedLog, payload: bytes) -> Position:
     req: ReqId | None = None
     while True:
         try:
-            return await log.append(payload, req=req, patience=SOON)
+            return await log.append(payload, req=req, timeout_usec=SOON)
         except OutcomeUnknownError as error:
             req = error.req
         except (NotQuorateError, BusyError):
@@ -110,7 +110,7 @@ async def test_g4_a_caller_is_served_in_its_order(cluster: Cluster, is_leader: b
 async def test_g5_a_retry_takes_effect_once(cluster: Cluster) -> None:
     log = cluster.log(await cluster.settled())
     with pytest.raises(OutcomeUnknownError) as unknown:
-        await log.append(b"once", patience=IMPATIENT)
+        await log.append(b"once", timeout_usec=IMPATIENT)
     first = await log.append(b"once", req=unknown.value.req)
     again = await log.append(b"once", req=unknown.value.req)
     assert again >= first
@@ -127,19 +127,19 @@ async def test_g5_what_is_refused_takes_nothing_of_the_log_s_memory(cluster: Clu
     while refused < 2 * WINDOW:
         with contextlib.suppress(OutcomeUnknownError):
             with pytest.raises((NotQuorateError, BusyError)):
-                await log.append(b"never", patience=SOON)
+                await log.append(b"never", timeout_usec=SOON)
             refused += 1
     cluster.heal(name)
     await cluster.settled()
     with pytest.raises(OutcomeUnknownError) as unknown:
-        await log.append(b"once", patience=IMPATIENT)
+        await log.append(b"once", timeout_usec=IMPATIENT)
     assert unknown.value.req.seq < 100  # some were open when the quorum went
 
 
 async def test_g5_a_retry_that_comes_too_late_is_not_said_to_be_there(cluster: Cluster) -> None:
     log = cluster.log(await cluster.settled())
     with pytest.raises(OutcomeUnknownError) as unknown:
-        await log.append(b"once", patience=IMPATIENT)
+        await log.append(b"once", timeout_usec=IMPATIENT)
     for _ in range(WINDOW // 128 + 1):
         await append_all(log, ["more"] * 128)
     with pytest.raises(OutcomeUnknownError, match="nobody can tell any more"):
@@ -207,9 +207,9 @@ async def test_g7_a_minority_changes_nothing_and_says_so(cluster: Cluster) -> No
     async with asyncio.timeout(NOTICE_SEC):
         await told
     with pytest.raises(SynodError):
-        await log.append(b"lost", patience=SOON)
+        await log.append(b"lost", timeout_usec=SOON)
     with pytest.raises(NotQuorateError):
-        await log.barrier(patience=SOON)
+        await log.barrier(timeout_usec=SOON)
     assert not log.status.is_quorate
     assert words(await take(log, 1)) == ["before"]
     for other in cluster.names:
@@ -237,9 +237,9 @@ async def test_g7_a_leader_that_is_cut_off_acknowledges_nothing(cluster: Cluster
     others = [name for name in cluster.names if name != old]
     cluster.cut(old)
     with pytest.raises(SynodError):
-        await cluster.log(old).append(b"cut off", patience=SOON)
+        await cluster.log(old).append(b"cut off", timeout_usec=SOON)
     with pytest.raises(NotQuorateError):
-        await cluster.log(old).barrier(patience=SOON)
+        await cluster.log(old).barrier(timeout_usec=SOON)
     await insist(cluster.log(others[0]), b"elsewhere")
     cluster.heal(old)
     await cluster.settled()

@@ -161,8 +161,10 @@ def a_batch_is_many_things(patch: Patch) -> None:
     append = Driver.append_batch
 
     async def one_by_one(self: Driver, payloads: Sequence[bytes], *, req: ReqId | None = None,
-                         patience: Usec = driver.PATIENCE) -> Position:
-        return [await append(self, (payload,), req=req, patience=patience) for payload in payloads][-1]
+                         timeout_usec: Usec = driver.TIMEOUT_USEC) -> Position:
+        return [await append(self, (payload,), req=req, timeout_usec=timeout_usec) for payload in payloads][
+            -1
+        ]
 
     patch.setattr(Driver, "append_batch", one_by_one)
 

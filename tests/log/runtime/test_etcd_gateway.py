@@ -33,9 +33,11 @@ class Asker:
         self.gateway = Gateway(endpoints, None, self.answers.put_nowait)
         self.call = 0
 
-    async def ask(self, path: str = "kv/txn", patience: int = 5000) -> Answered:
+    async def ask(self, path: str = "kv/txn", timeout_usec: int = 5000) -> Answered:
         self.call += 1
-        self.gateway.ask(Ask(call=self.call, path=path, body={}, patience=Usec(patience * USEC_PER_MSEC)))
+        self.gateway.ask(
+            Ask(call=self.call, path=path, body={}, timeout_usec=Usec(timeout_usec * USEC_PER_MSEC))
+        )
         answer = await asyncio.wait_for(self.answers.get(), WAIT_SEC)
         assert answer.call == self.call
         return answer
@@ -160,7 +162,7 @@ async def test_silence_leaves_the_outcome_open() -> None:
 
         async with server(keep_silent) as silent:
             asker = Asker(silent, endpoint)
-            answer = await asker.ask(patience=100)
+            answer = await asker.ask(timeout_usec=100)
             assert (answer.status, answer.body["message"]) == (Outcome.UNKNOWN, "no answer in time")
             assert asker.gateway._endpoints[0] == endpoint
             await asker.gateway.stop()
@@ -198,7 +200,7 @@ async def test_what_went_to_a_lost_leader_is_asked_of_the_next(term: str, outcom
     async with server(serve) as endpoint:
         asker = Asker(endpoint)
         await asker.ask()
-        asker.gateway.ask(Ask(call=0, path="kv/txn", body={}, patience=Usec(3000 * USEC_PER_MSEC)))
+        asker.gateway.ask(Ask(call=0, path="kv/txn", body={}, timeout_usec=Usec(3000 * USEC_PER_MSEC)))
         await asyncio.wait_for(swallowed.wait(), WAIT_SEC)
         await asker.ask()
         answer = await asyncio.wait_for(asker.answers.get(), WAIT_SEC)
@@ -217,8 +219,8 @@ async def test_a_machine_that_does_not_answer_at_all_costs_no_second() -> None:
         async with server(saying(http({}), times=2)) as endpoint:
             silent = Endpoint(*dead.getsockname())
             asker = Asker(silent, endpoint)
-            patience = etcd_gateway.CONNECT_USEC // USEC_PER_MSEC // 2
-            assert (await asker.ask(patience=patience)).status is Outcome.DONE
+            timeout_usec = etcd_gateway.CONNECT_USEC // USEC_PER_MSEC // 2
+            assert (await asker.ask(timeout_usec=timeout_usec)).status is Outcome.DONE
             assert asker.gateway._endpoints == [endpoint, silent]
             await asker.gateway.stop()
 

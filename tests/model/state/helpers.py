@@ -6,14 +6,14 @@ from synod.base.ids import NodeName, UnitName
 from synod.model.commands import (
     Command,
     Desired,
-    Found,
-    GrantOrder,
+    InitCluster,
     Join,
+    NewGrant,
     Plan,
     ReportSpecs,
-    RoleWish,
+    RequestedRole,
+    SetDesired,
     SpecReport,
-    Wish,
 )
 from synod.model.spec import UnitSpec
 from synod.model.state import Change, ClusterState
@@ -41,20 +41,22 @@ class Log:
         return self.add(ReportSpecs(node=node, reports=reports, is_complete=is_complete))
 
     def start(self, unit: UnitName, **keys: object) -> Change:
-        return self.add(Wish(unit=unit, desired=Desired.STARTED, node=A, **keys))  # type: ignore[arg-type]
+        return self.add(SetDesired(unit=unit, desired=Desired.STARTED, node=A, **keys))  # type: ignore[arg-type]
 
     def stop(self, unit: UnitName, **keys: object) -> Change:
-        return self.add(Wish(unit=unit, desired=Desired.STOPPED, node=A, **keys))  # type: ignore[arg-type]
+        return self.add(SetDesired(unit=unit, desired=Desired.STOPPED, node=A, **keys))  # type: ignore[arg-type]
 
     def grant(self, unit: UnitName, node: NodeName, instance: int = 0) -> Change:
-        order = GrantOrder(unit=unit, instance=instance, node=node)
+        order = NewGrant(unit=unit, instance=instance, node=node)
         return self.add(Plan(revision=self.state.revision, grants=(order,), revokes=()))
 
 
-def found(cluster: str = "demo") -> Found:
-    return Found(cluster=cluster, cluster_id="id", node=A, address="10.0.0.1", port=7000, fingerprint="fa")
+def found(cluster: str = "demo") -> InitCluster:
+    return InitCluster(
+        cluster=cluster, cluster_id="id", node=A, address="10.0.0.1", port=7000, fingerprint="fa"
+    )
 
 
 def join(node: NodeName, token: str = "t", secret: bytes = SECRET) -> Join:
     return Join(token=token, secret_hash=secret, node=node, address="10.0.0.2", port=7000, fingerprint="fb",
-                role=RoleWish.AUTOMATIC)  # fmt: skip
+                role=RequestedRole.AUTOMATIC)  # fmt: skip

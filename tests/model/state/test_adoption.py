@@ -6,20 +6,20 @@ import pytest
 from synod.base.ids import NodeName
 from synod.model.commands import (
     AdoptSpec,
-    Deed,
     Desired,
     Fenced,
-    GrantOrder,
     MoveUnit,
+    NewGrant,
     NodeState,
     Observation,
     Observe,
+    OneshotResult,
     Plan,
     Proof,
     ReportSpecs,
+    SetDesired,
     SetNode,
     SpecReport,
-    Wish,
 )
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
@@ -43,7 +43,7 @@ def test_a_copy_is_found_until_it_is_granted_or_down(log: Log) -> None:
     found_by(log, A, B)
     row = log.state.rows[DB]
     assert list(row.found) == [A, B]
-    order = GrantOrder(unit=DB, instance=0, node=A, in_place=True)
+    order = NewGrant(unit=DB, instance=0, node=A, in_place=True)
     log.add(Plan(revision=log.state.revision, grants=(order,), revokes=()))
     assert (list(row.found), row.desired, row.has_been_up, row.kept) == ([B], Desired.STARTED, True, 1)
     log.add(Observe(node=B, observations=(Observation(unit=DB, active="deactivating"),)))
@@ -54,7 +54,7 @@ def test_a_copy_is_found_until_it_is_granted_or_down(log: Log) -> None:
 
 def test_what_stopped_meanwhile_is_not_granted_in_place(log: Log) -> None:
     found_by(log, A)
-    order = GrantOrder(unit=DB, instance=0, node=A, in_place=True)
+    order = NewGrant(unit=DB, instance=0, node=A, in_place=True)
     plan = Plan(revision=log.state.revision, grants=(order,), revokes=())
     log.add(Observe(node=A, observations=(Observation(unit=DB, active="failed"),)))
     assert log.add(plan).refusal == ""
@@ -71,7 +71,7 @@ def test_a_copy_is_not_found_any_more_when_its_node_or_its_annotation_is_gone(lo
 
 
 def test_a_holder_is_not_found_and_what_may_run_everywhere_is_not_either(log: Log) -> None:
-    order = GrantOrder(unit=DB, instance=0, node=A)
+    order = NewGrant(unit=DB, instance=0, node=A)
     log.add(Plan(revision=log.state.revision, grants=(order,), revokes=()))
     found_by(log, A)
     found_by(log, B, spec=UnitSpec(unit=APP, instances=None))
@@ -101,8 +101,8 @@ def test_who_cannot_be_heard_may_have_begun_what_it_was_granted(log: Log) -> Non
     """The one annotation that counts is for a while of a node that knows no number (storm 209725)."""
     log.report(A, UnitSpec(unit=APP))
     log.report(B, UnitSpec(unit=APP))
-    log.add(Wish(unit=APP, node=A, desired=Desired.STARTED))
-    order = GrantOrder(unit=APP, instance=0, node=B)
+    log.add(SetDesired(unit=APP, node=A, desired=Desired.STARTED))
+    order = NewGrant(unit=APP, instance=0, node=B)
     log.add(Plan(revision=log.state.revision, revokes=(), grants=(order,)))
     log.add(SetNode(node=B, state=NodeState.UNMANAGED, boot="b1"))
     log.report(A, UnitSpec(unit=APP, instances=None))
@@ -195,8 +195,15 @@ def test_a_deed_counts_for_its_word_and_its_boot_only(log: Log) -> None:
     row = log.state.rows[DB]
 
     def is_done_after(revision: int | None) -> bool:
-        deed = Deed(revision=revision, was_skipped=False) if revision is not None else None
-        log.add(Observe(node=B, observations=(Observation(unit=DB, active="inactive", deed=deed),)))
+        oneshot_result = (
+            OneshotResult(revision=revision, was_skipped=False) if revision is not None else None
+        )
+        log.add(
+            Observe(
+                node=B,
+                observations=(Observation(unit=DB, active="inactive", oneshot_result=oneshot_result),),
+            )
+        )
         return row.is_done
 
     log.start(DB)

@@ -7,13 +7,13 @@ from synod.model.commands import (
     AdoptSpec,
     Desired,
     DrainNode,
-    Ending,
     MoveUnit,
     NodeState,
     Release,
     ReportSpecs,
     SetNode,
     SpecReport,
+    StopReason,
 )
 from synod.model.spec import UnitSpec, digest
 from tests.model.state.helpers import APP, DB, DB_SPEC, WEB, A, B, C, Log, found
@@ -84,14 +84,14 @@ def test_a_stop_reaches_the_unit_alone(log: Log) -> None:
     assert log.state.rows[WEB].desired is Desired.STARTED
 
 
-def test_nobody_can_wish_for_what_no_node_has(log: Log) -> None:
+def test_nobody_can_request_for_what_no_node_has(log: Log) -> None:
     assert "no node of the cluster has an annotated unit 'app.service'" in log.start(APP).refusal
     log.add(ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=None),)))
     log.add(ReportSpecs(node=B, reports=(SpecReport(unit=DB, spec=None),)))
     assert "daemon-reload" in log.state.absence(DB)
 
 
-def test_nobody_can_wish_for_what_the_nodes_disagree_about_from_the_start() -> None:
+def test_nobody_can_request_for_what_the_nodes_disagree_about_from_the_start() -> None:
     log = Log()
     log.add(found())
     log.add(SetNode(node=A, state=NodeState.LEFT, boot="a1"))
@@ -100,14 +100,14 @@ def test_nobody_can_wish_for_what_the_nodes_disagree_about_from_the_start() -> N
     assert "synodctl adopt db.service --from NODE" in log.start(DB).refusal
 
 
-def test_boot_establishes_a_wish_only_where_there_is_none(log: Log) -> None:
+def test_boot_establishes_a_request_only_where_there_is_none(log: Log) -> None:
     assert not log.start(DB, only_if_absent=True).refusal
     log.stop(DB)
     assert "already to be stopped" in log.start(DB, only_if_absent=True).refusal
     assert log.state.rows[DB].desired is Desired.STOPPED
 
 
-def test_a_late_wish_counts_only_against_an_unchanged_row(log: Log) -> None:
+def test_a_late_request_counts_only_against_an_unchanged_row(log: Log) -> None:
     log.start(DB)
     revision = log.state.rows[DB].revision
     assert not log.stop(DB, revision=revision).refusal
@@ -119,7 +119,7 @@ def test_a_start_forgives_a_failure_and_a_stop_forgets_a_move(log: Log) -> None:
     log.grant(DB, A)
     log.add(MoveUnit(unit=DB, node=B))
     epoch = log.state.rows[DB].grants[0].epoch
-    log.add(Release(unit=DB, node=A, epoch=epoch, ending=Ending.FAILED, reason="exit-code"))
+    log.add(Release(unit=DB, node=A, epoch=epoch, ending=StopReason.FAILED, reason="exit-code"))
     assert not log.state.rows[DB].is_wanted
     log.start(DB)
     assert log.state.rows[DB].is_wanted

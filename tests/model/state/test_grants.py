@@ -16,10 +16,9 @@ from synod.model.commands import (
     Command,
     Desired,
     DrainNode,
-    Ending,
     ForgetFailures,
-    GrantOrder,
     MoveUnit,
+    NewGrant,
     NodeState,
     Observation,
     Observe,
@@ -27,13 +26,14 @@ from synod.model.commands import (
     Release,
     RemoveNode,
     ReportSpecs,
-    RevokeOrder,
+    Revocation,
     SetAttribute,
+    SetDesired,
     SetNode,
     SpecReport,
-    Wish,
+    StopReason,
 )
-from synod.model.rows import Failure, Grant, Setback
+from synod.model.rows import FailCount, Failure, Grant
 from synod.model.spec import UnitSpec
 from synod.model.state import ALARMS_MAX, ClusterState
 from tests.model.state.helpers import APP, DB, DB_SPEC, SECRET, WEB, WEB_SPEC, A, B, Log, found, join
@@ -49,7 +49,7 @@ def test_a_grant_s_epoch_is_the_index_of_its_plan(log: Log) -> None:
 
 def test_a_plan_from_another_revision_is_void(log: Log) -> None:
     log.start(DB)
-    order = GrantOrder(unit=DB, instance=0, node=A)
+    order = NewGrant(unit=DB, instance=0, node=A)
     stale = Plan(revision=log.state.revision - 1, grants=(order,), revokes=())
     assert "computed from revision" in log.add(stale).refusal
     assert log.state.rows[DB].grants == {}
@@ -82,11 +82,11 @@ def test_a_revoked_grant_stays_until_it_is_given_back(log: Log) -> None:
     log.start(DB)
     log.grant(DB, A)
     epoch = log.state.rows[DB].grants[0].epoch
-    revoke = RevokeOrder(unit=DB, instance=0, epoch=epoch)
+    revoke = Revocation(unit=DB, instance=0, epoch=epoch)
     log.add(Plan(revision=log.state.revision, grants=(), revokes=(revoke,)))
     assert log.state.rows[DB].grants[0].is_revoked
     assert log.state.rows[DB].grants[0].epoch == epoch
-    log.add(Release(unit=DB, node=A, epoch=epoch, ending=Ending.STOPPED))
+    log.add(Release(unit=DB, node=A, epoch=epoch, ending=StopReason.STOPPED))
     assert log.state.rows[DB].grants == {}
     assert log.state.rows[DB].is_wanted
 
@@ -94,13 +94,13 @@ def test_a_revoked_grant_stays_until_it_is_given_back(log: Log) -> None:
 def test_a_revoke_of_another_epoch_does_nothing(log: Log) -> None:
     log.start(DB)
     log.grant(DB, A)
-    revoke = RevokeOrder(unit=DB, instance=0, epoch=Epoch(1))
+    revoke = Revocation(unit=DB, instance=0, epoch=Epoch(1))
     log.add(Plan(revision=log.state.revision, grants=(), revokes=(revoke,)))
     assert not log.state.rows[DB].grants[0].is_revoked
 
 
-@pytest.mark.parametrize("ending", [Ending.FAILED, Ending.FINISHED])
-def test_an_end_that_nobody_asked_for_is_remembered(log: Log, ending: Ending) -> None:
+@pytest.mark.parametrize("ending", [StopReason.FAILED, StopReason.FINISHED])
+def test_an_end_that_nobody_asked_for_is_remembered(log: Log, ending: StopReason) -> None:
     log.start(DB)
     log.grant(DB, A)
     epoch = log.state.rows[DB].grants[0].epoch
@@ -114,7 +114,7 @@ def test_an_end_after_a_stop_is_no_failure(log: Log) -> None:
     log.grant(DB, A)
     epoch = log.state.rows[DB].grants[0].epoch
     log.stop(DB)
-    log.add(Release(unit=DB, node=A, epoch=epoch, ending=Ending.FAILED, reason="exit-code"))
+    log.add(Release(unit=DB, node=A, epoch=epoch, ending=StopReason.FAILED, reason="exit-code"))
     assert log.state.rows[DB].failure is None
 
 
@@ -123,7 +123,7 @@ def fail(log: Log, node: NodeName, *, was_up: bool = True) -> None:
     log.grant(DB, node)
     epoch = log.state.rows[DB].grants[0].epoch
     release = Release(
-        unit=DB, node=node, epoch=epoch, ending=Ending.FAILED, reason="exit-code", was_up=was_up
+        unit=DB, node=node, epoch=epoch, ending=StopReason.FAILED, reason="exit-code", was_up=was_up
     )
     assert not log.add(release).refusal
 
@@ -133,11 +133,11 @@ def test_a_failure_of_what_was_up_leaves_the_unit_wanted(log: Log) -> None:
     fail(log, A)
     row = log.state.rows[DB]
     assert row.is_wanted
-    assert row.setbacks == {A: Setback(count=1, reason="exit-code")}
+    assert row.fail_counts == {A: FailCount(count=1, reason="exit-code")}
     # A start that is part of a recovery is one.
     fail(log, B, was_up=False)
     assert row.is_wanted
-    assert row.setbacks[B].count == 1
+    assert row.fail_counts[B].count == 1
     assert row.homes == {0: B}
 
 
@@ -148,7 +148,7 @@ def test_a_unit_that_was_seen_up_is_recovered_even_if_its_agent_did_not_see_it(l
     assert not log.state.rows[DB].has_been_up
     log.add(Observe(node=A, observations=(Observation(unit=DB, active="active"),)))
     epoch = log.state.rows[DB].grants[0].epoch
-    log.add(Release(unit=DB, node=A, epoch=epoch, ending=Ending.FAILED))
+    log.add(Release(unit=DB, node=A, epoch=epoch, ending=StopReason.FAILED))
     assert log.state.rows[DB].is_wanted
 
 
@@ -157,7 +157,7 @@ def test_a_start_counts_anew_and_only_a_unit_that_runs_counts_as_proved(log: Log
     fail(log, A)
     row = log.state.rows[DB]
     log.start(DB)
-    assert (row.setbacks, row.has_been_up) == ({}, False)
+    assert (row.fail_counts, row.has_been_up) == ({}, False)
     fail(log, A, was_up=False)
     assert not row.is_wanted
     log.start(DB)
@@ -174,9 +174,9 @@ def test_a_reboot_and_a_move_give_a_node_another_try(log: Log) -> None:
     fail(log, A)
     fail(log, B)
     log.add(SetNode(node=A, state=NodeState.ONLINE, boot="a2"))
-    assert list(log.state.rows[DB].setbacks) == [B]
+    assert list(log.state.rows[DB].fail_counts) == [B]
     log.add(MoveUnit(unit=DB, node=B))
-    assert log.state.rows[DB].setbacks == {}
+    assert log.state.rows[DB].fail_counts == {}
 
 
 def test_failures_are_forgotten_unless_another_one_came(log: Log) -> None:
@@ -186,7 +186,7 @@ def test_failures_are_forgotten_unless_another_one_came(log: Log) -> None:
     refused = log.add(ForgetFailures(unit=DB, node=A, count=1))
     assert refused.refusal == "'db.service' did not fail 1 times on 'a'"
     assert log.add(ForgetFailures(unit=DB, node=A, count=2)).units == (DB,)
-    assert log.state.rows[DB].setbacks == {}
+    assert log.state.rows[DB].fail_counts == {}
     assert "did not fail" in log.add(ForgetFailures(unit=APP, node=A, count=2)).refusal
 
 
@@ -196,7 +196,7 @@ def test_a_node_that_is_removed_is_nobody_s_home(log: Log) -> None:
     log.add(SetNode(node=B, state=NodeState.LEFT, boot="b1"))
     log.add(RemoveNode(node=B))
     assert log.state.rows[DB].homes == {}
-    assert log.state.rows[DB].setbacks == {}
+    assert log.state.rows[DB].fail_counts == {}
 
 
 def test_attributes_are_set_replaced_and_taken_away(log: Log) -> None:
@@ -231,7 +231,7 @@ def test_only_the_holder_gives_back_and_only_what_it_holds(log: Log) -> None:
     log.grant(DB, A)
     epoch = log.state.rows[DB].grants[0].epoch
     for node, which, unit in ((B, epoch, DB), (A, Epoch(1), DB), (A, epoch, APP)):
-        release = Release(unit=unit, node=node, epoch=which, ending=Ending.STOPPED)
+        release = Release(unit=unit, node=node, epoch=which, ending=StopReason.STOPPED)
         assert "does not hold" in log.add(release).refusal
     assert log.state.rows[DB].grants
 
@@ -253,7 +253,7 @@ _commands = st.one_of(
     st.builds(SetNode, node=_nodes, state=st.sampled_from(NodeState), boot=st.sampled_from(["", "1", "2"])),
     st.builds(DrainNode, node=_nodes, is_drained=st.booleans()),
     st.builds(RemoveNode, node=_nodes),
-    st.builds(Wish, unit=_units, desired=st.sampled_from(Desired), node=_nodes),
+    st.builds(SetDesired, unit=_units, desired=st.sampled_from(Desired), node=_nodes),
     st.builds(MoveUnit, unit=_units, node=_nodes),
     st.builds(AdoptSpec, unit=_units, node=_nodes),
     st.builds(
@@ -267,7 +267,7 @@ _commands = st.one_of(
         unit=_units,
         node=_nodes,
         epoch=st.integers(1, 30).map(Epoch),
-        ending=st.sampled_from(Ending),
+        ending=st.sampled_from(StopReason),
         was_up=st.booleans(),
     ),
     st.builds(Observe, node=_nodes, observations=st.tuples(_observations)),
@@ -298,7 +298,7 @@ def test_replay_reproduces_the_state_and_grants_end_by_proof_only(
         command: Command
         if isinstance(drawn, tuple):
             unit, node, instance = drawn
-            order = GrantOrder(unit=unit, instance=instance, node=node)
+            order = NewGrant(unit=unit, instance=instance, node=node)
             command = Plan(revision=log.state.revision, grants=(order,), revokes=())
         else:
             command = drawn

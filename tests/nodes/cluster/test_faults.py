@@ -30,7 +30,7 @@ def lives(cluster: Cluster) -> tuple[str, str]:
 
 
 def check_stop_and_start(cluster: Cluster) -> None:
-    """Stop the provider and start the dependant, each in order."""
+    """Stop the provider and start the dependent, each in order."""
     cluster.ok("node1", "systemctl", "stop", "db.service")
     assert cluster.active("db.service") == cluster.active("web.service") == []
     assert cluster.last("node2", "web.service", STOPPED) <= cluster.last("node1", "db.service", STOPPING)
@@ -166,8 +166,10 @@ def test_a_stop_in_a_start_is_not_lost_with_the_agent(cluster: Cluster) -> None:
     """The hold, which would wait for the next agent, is not up yet."""
     with cluster.drop_in("node1", "db.service", SLOW_START):
         cluster.ask("node2", "start", unit="db.service")
-        has_memo = ("grep", "-q", "^begun=[1-9]", "/run/synod/memo/db.service")
-        cluster.wait(lambda: cluster.run("node1", *has_memo).returncode == 0, "the agent has seen it begin")
+        has_saved_state = ("grep", "-q", "^begun=[1-9]", "/run/synod/memo/db.service")
+        cluster.wait(
+            lambda: cluster.run("node1", *has_saved_state).returncode == 0, "the agent has seen it begin"
+        )
         cluster.ok("node1", "sh", "-c", f"kill -KILL {cluster.agent('node1')}; systemctl stop db.service")
         cluster.wait(lambda: not cluster.show("db.service")["placed_on"], "the grant is given back")
         assert cluster.active("db.service") == []
@@ -321,7 +323,7 @@ def test_a_cut_link_is_gone_around(running: Cluster, leader: str) -> None:
 
 
 @ONE_RELEASE
-def test_power_loss_of_the_dependant_bounds_the_stop_of_its_provider(running: Cluster) -> None:
+def test_power_loss_of_the_dependent_bounds_the_stop_of_its_provider(running: Cluster) -> None:
     limit = f"[Service]\nTimeoutStopSec={HOLD_LIMIT_SEC}\n"
     with running.drop_in("node1", "synod-hold@db.service.service", limit):
         running.lab.kill("node2")

@@ -37,7 +37,7 @@ def boot(cluster: Cluster, *nodes: str) -> None:
 # Power
 
 
-def test_poweroff_of_the_provider_stops_the_dependant_first(running: Cluster) -> None:
+def test_poweroff_of_the_provider_stops_the_dependent_first(running: Cluster) -> None:
     power_off(running, "node1")
     assert running.active("web.service") == []
     assert running.states("node3")["node1"] == "leaving"
@@ -55,7 +55,7 @@ def test_poweroff_of_the_provider_stops_the_dependant_first(running: Cluster) ->
 
 
 @ONE_RELEASE
-def test_reboot_of_the_dependant_leaves_the_provider_alone(running: Cluster) -> None:
+def test_reboot_of_the_dependent_leaves_the_provider_alone(running: Cluster) -> None:
     before = running.invocation("node1", "db.service")
     power_off(running, "node2", verb="reboot")
     assert running.invocation("node1", "db.service") == before

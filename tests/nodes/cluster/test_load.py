@@ -20,7 +20,7 @@ LATE = {"synod-gate@whole.service.service.d/late.conf": "[Service]\nExecStartPre
 """Awaits ask before their gate, as they now and then do on a busy machine."""
 SLOW = "/run/synod/generated/slow.service"
 """As a FIFO it keeps an agent at its reading for as long as a thousand annotations would."""
-FUSE_SEC = 6.0
+WATCHDOG_SEC = 6.0
 
 
 @pytest.fixture(scope="module", name="cluster")
@@ -32,12 +32,12 @@ def own_cluster() -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_new_agent_feeds_the_fuse_before_it_has_read_its_annotations(cluster: Cluster) -> None:
+def test_a_new_agent_feeds_the_watchdog_before_it_has_read_its_annotations(cluster: Cluster) -> None:
     cluster.place({"kept.service": UNIT.format(node="node2")})
     cluster.ok("node2", "systemctl", "start", "kept.service")
     before = cluster.invocation("node2", "kept.service")
     cluster.ok("node2", "sh", "-c", f"mkfifo {SLOW} && systemctl kill --signal=KILL synod.service")
-    time.sleep(FUSE_SEC)
+    time.sleep(WATCHDOG_SEC)
     assert cluster.lab.is_on("node2")
     cluster.ok("node2", "sh", "-c", f"rm {SLOW} 3>{SLOW}")  # which would hang if nobody were reading
     assert cluster.invocation("node2", "kept.service") == before

@@ -104,8 +104,8 @@ def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None
 
 def test_an_instance_is_upheld(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}"
-    keeper = f"[X-Synod]\nNodes=node2\nUpholds=each.service\n{SERVICE}"
-    with cluster.units({"each.service": each, "keeper.service": keeper}):
+    exclusive = f"[X-Synod]\nNodes=node2\nUpholds=each.service\n{SERVICE}"
+    with cluster.units({"each.service": each, "keeper.service": exclusive}):
         cluster.ok("node2", "systemctl", "start", "keeper.service")
         cluster.wait(lambda: cluster.active("each.service") == ["node1"], "it is pulled in")
         for verb in (("stop",), ("kill", "--signal=KILL")):
@@ -189,7 +189,9 @@ def test_a_part_goes_down_only_with_the_last_of_several_providers(cluster: Clust
 
 
 @pytest.mark.parametrize("instances", ["1", "all"])
-def test_of_two_wanted_rivals_the_same_runs_as_on_one_node(cluster: Cluster, instances: str) -> None:
+def test_of_two_wanted_conflicting_units_the_same_runs_as_on_one_node(
+    cluster: Cluster, instances: str
+) -> None:
     both = "Wants=old{0}.service new{0}.service\nAfter=old{0}.service new{0}.service\n".format
     units = {
         "old.service": f"[X-Synod]\nNodes=node1\n{SERVICE}",

@@ -91,7 +91,7 @@ def newest(cluster: Cluster, unit: str) -> Copy:
 
 
 def took_over(cluster: Cluster, victim: str, since: float) -> float:
-    """Wait until both units run on another node; return how long after ``since`` the dependant did."""
+    """Wait until both units run on another node; return how long after ``since`` the dependent did."""
 
     def is_elsewhere() -> bool:
         row = newest(cluster, "web")

@@ -115,7 +115,7 @@ def test_a_device_that_fails_needs_a_word(tied: Cluster) -> None:
     assert tied.states(home)[other] == "fenced"
 
 
-def test_a_farewell_is_no_tie(tied: Cluster) -> None:
+def test_a_departure_is_no_tie(tied: Cluster) -> None:
     home, other = seats(tied)
     run = newest(tied, "web").run
     for node in (other, home):

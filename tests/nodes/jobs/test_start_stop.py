@@ -54,13 +54,13 @@ def test_starting_twice_restarts_nothing(running: Cluster) -> None:
     assert before == (running.invocation("node1", "db.service"), running.invocation("node2", "web.service"))
 
 
-def test_stop_of_the_provider_stops_the_dependant_first(running: Cluster) -> None:
+def test_stop_of_the_provider_stops_the_dependent_first(running: Cluster) -> None:
     running.ok("node1", "systemctl", "stop", "db.service")
     assert running.active("db.service") == running.active("web.service") == []
     assert running.last("node2", "web.service", STOPPED) <= running.last("node1", "db.service", STOPPING)
 
 
-def test_a_stopped_provider_brings_its_dependant_back(running: Cluster) -> None:
+def test_a_stopped_provider_brings_its_dependent_back(running: Cluster) -> None:
     running.systemctl("node1", "stop", "db.service")
     assert running.show("web.service")["desired"] == "started"
     assert running.show("db.service")["desired"] == "stopped"
@@ -153,7 +153,7 @@ def fail_over(cluster: Cluster, unit: str, node: str, after: str) -> None:
     )
 
 
-def test_a_crashed_provider_is_recovered_while_its_requires_dependant_runs_on(running: Cluster) -> None:
+def test_a_crashed_provider_is_recovered_while_its_requires_dependent_runs_on(running: Cluster) -> None:
     web = running.invocation("node2", "web.service")
     fail_over(running, "db.service", "node1", "node1")
     assert running.show("db.service")["failures"] == {"node1": 1}
@@ -189,7 +189,7 @@ def test_attributes_decide_where_a_unit_goes(cluster: Cluster) -> None:
         cluster.ok("node1", "synodctl", "set-attribute", "node3", "disk", "")
 
 
-def test_a_crashed_provider_stops_a_bound_dependant(running: Cluster) -> None:
+def test_a_crashed_provider_stops_a_bound_dependent(running: Cluster) -> None:
     running.install(bound_service=f"[X-Synod]\nBindsTo=db.service\nAfter=db.service\nNodes=node3\n{SERVICE}")
     running.ok("node1", "systemctl", "start", "bound.service")
     assert running.active("bound.service") == ["node3"]

@@ -39,8 +39,8 @@ def fell(pair: Cluster) -> None:
     pair.ok("node2", "systemctl", "start", "user.service")
     pair.ok("node1", "systemctl", "stop", "base.service")
     pair.wait(lambda: pair.property("node2", DUE, "ActiveState") == "active", "it is due")
-    memo = ("grep", "-qx", "owed=1", f"/run/synod/memo/{DUE}")
-    pair.wait(lambda: pair.run("node2", *memo).returncode == 0, "the agent knows that")
+    saved_state = ("grep", "-qx", "owed=1", f"/run/synod/memo/{DUE}")
+    pair.wait(lambda: pair.run("node2", *saved_state).returncode == 0, "the agent knows that")
 
 
 def wait_at_the_gate(pair: Cluster) -> None:

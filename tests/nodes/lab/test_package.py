@@ -140,7 +140,7 @@ def test_removal_leaves_the_cluster_first(lab: Lab) -> None:
     assert "synod: not removed: this node cannot leave its cluster" in done.stderr + done.stdout
 
 
-def test_removal_is_refused_while_the_fuse_is_armed(lab: Lab) -> None:
+def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
     lab.write("node1", "/run/systemd/system/synod-fuse.service.d/long.conf", "[Service]\nWatchdogSec=1h\n")
     shell(lab, "systemctl daemon-reload; systemctl start synod-fuse.service")
     done = shell(lab, "apt-get remove --yes synod", check=False)

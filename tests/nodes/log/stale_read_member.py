@@ -4,11 +4,11 @@
 from faults_log.member import embedded, main
 from synod.base.usec import Usec
 from synod.log.runtime.driver import Driver
-from synod.log.runtime.ordered import BEGINNING, PATIENCE, Position
+from synod.log.runtime.ordered import BEGINNING, TIMEOUT_USEC, Position
 
 
 class StaleDriver(Driver):
-    async def barrier(self, *, patience: Usec = PATIENCE) -> Position:
+    async def barrier(self, *, timeout_usec: Usec = TIMEOUT_USEC) -> Position:
         return BEGINNING
 
 

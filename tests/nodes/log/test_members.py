@@ -32,8 +32,8 @@ def test_every_history_has_an_order_and_nothing_acknowledged_is_lost(
     seed = int.from_bytes(os.urandom(3))
     with stage(engine) as members:
         recorder = Recorder(members, tmp_path)
-        for kind, dice in drawn(seed, RUNS):
-            run = recorder.record(kind, dice)
+        for kind, rng in drawn(seed, RUNS):
+            run = recorder.record(kind, rng)
             assert run.is_good, f"seed {seed}: {run}"
             assert run.operations > 50
             assert run.still_sec is not None

@@ -16,7 +16,7 @@ SLOW = "[Service]\nType=oneshot\nExecStart=/bin/sleep 60\n"
 INSTALL = "[Install]\nWantedBy=multi-user.target\n"
 
 
-def test_a_node_that_has_not_heard_of_the_rival_starts_no_instance(cluster: Cluster) -> None:
+def test_a_node_that_has_not_heard_of_the_conflicting_unit_starts_no_instance(cluster: Cluster) -> None:
     """Seed 67621."""
     with cluster.units({"backup.service": SERVICE}):
         for node in ("node1", "node2"):

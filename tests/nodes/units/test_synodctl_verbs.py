@@ -160,7 +160,7 @@ def test_a_move_that_starts_first_leaves_no_gap(cluster: Cluster) -> None:
         assert "SYNOD_SOURCE" not in environment, "a later start has nothing to fetch"
 
 
-def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_dependant(cluster: Cluster) -> None:
+def test_a_provider_that_runs_on_against_new_nodes_still_stops_after_its_dependent(cluster: Cluster) -> None:
     store = "[X-Synod]\nNodes={}\n" + SERVICE
     user = f"[X-Synod]\nNodes=node1\nRequires=store.service\nAfter=store.service\n{SERVICE}"
     user += "ExecStop=/bin/sleep 1\n"
@@ -228,8 +228,10 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(c
     with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
         cluster.ok("node2", "systemctl", "start", "user.service")
         one, first = cluster.invocation("node1", "one.service"), cluster.invocation("node2", "user.service")
-        memo = ("grep", "-q", "revision=[1-9]", "/run/synod/memo/synod-bound@one.service.target")
-        cluster.wait(lambda: cluster.run("node2", *memo).returncode == 0, "the agent knows what is bound")
+        saved_state = ("grep", "-q", "revision=[1-9]", "/run/synod/memo/synod-bound@one.service.target")
+        cluster.wait(
+            lambda: cluster.run("node2", *saved_state).returncode == 0, "the agent knows what is bound"
+        )
         cluster.ok("node2", "systemctl", "stop", "synod.service")
         cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "one.service")
         cluster.wait(lambda: cluster.invocation("node1", "one.service") not in ("", one), "it is recovered")
@@ -264,7 +266,7 @@ def test_a_move_does_not_wait_for_a_wanted_provider_that_stays_down(cluster: Clu
         assert cluster.active("base.service") == []
 
 
-def test_what_runs_everywhere_lights_no_fuse_under_a_new_agent(cluster: Cluster) -> None:
+def test_what_runs_everywhere_lights_no_watchdog_under_a_new_agent(cluster: Cluster) -> None:
     """With one, a loss of the quorum would reset the node."""
     with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
         cluster.ok("node2", "systemctl", "start", "base.service", "one.service")

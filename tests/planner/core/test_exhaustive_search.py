@@ -143,7 +143,7 @@ def test_each_part_of_a_plan_says_why():
     facts.resources[1].active, facts.resources[1].role = ["n1"], Role.STARTED
     facts.nodes[1].is_leaving = True
     found = plan(facts)
-    assert {(deed.task, deed.resource, deed.node, deed.reason) for deed in found.deeds} == {
+    assert {(planned.task, planned.resource, planned.node, planned.reason) for planned in found.actions} == {
         ("start", "u0", "n0", "wanted"), ("stop", "u1", "n1", "moves"), ("start", "u1", "n0", "moves"),
         ("do_shutdown", "", "n1", "leaves"),
     }  # fmt: skip
@@ -155,5 +155,5 @@ def test_what_runs_stays_and_the_facts_are_left_alone():
     for unit in facts.resources:
         unit.active, unit.role = ["n1"], Role.STARTED
     first = plan(facts)
-    assert not first.deeds
+    assert not first.actions
     assert plan(facts) == first

@@ -7,7 +7,7 @@ from dataclasses import fields, replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.model.commands import Desired, Observation, Observe, Wish
+from synod.model.commands import Desired, Observation, Observe, SetDesired
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -28,18 +28,18 @@ def homes(state: ClusterState) -> dict[str, list[str]]:
 
 
 @given(clusters(), st.sampled_from(["requires", "wants", "conflicts", "part_of", "upholds"]))
-def test_one_entry_makes_what_the_wish_and_the_leaders_plan_would(state: ClusterState, key: str) -> None:
+def test_one_entry_makes_what_the_request_and_the_leaders_plan_would(state: ClusterState, key: str) -> None:
     before = spec_of(state, U)
     state.rows[U].spec = replace(before, **{key: tuple(state.rows)[1:]})  # type: ignore[arg-type]
     state.edges.replace(before, state.rows[U].spec)
     other = deepcopy(state)
-    wish = start_with_grants(state, U, A)
+    request = start_with_grants(state, U, A)
     assert state.rows == other.rows, "it has changed the state"
-    change = other.apply(Wish(unit=U, desired=Desired.STARTED, node=A), 10)
+    change = other.apply(SetDesired(unit=U, desired=Desired.STARTED, node=A), 10)
     order = plan(other, concerned(other, change.units))
     if order is not None and not order.revokes:
         other.apply(order, 10)
-    state.apply(wish, 10)
+    state.apply(request, 10)
     assert state.rows == other.rows
 
 
@@ -50,12 +50,12 @@ def test_providers_are_granted_with_the_unit() -> None:
     assert {*change.units} == {U, V}
 
 
-def test_any_entry_in_between_makes_the_grants_void_and_leaves_the_wish() -> None:
+def test_any_entry_in_between_makes_the_grants_void_and_leaves_the_request() -> None:
     state = at_rest(UnitSpec(unit=U), UnitSpec(unit=V))
-    wish = start_with_grants(state, U, A)
+    request = start_with_grants(state, U, A)
     state.apply(Observe(node=B, observations=(Observation(unit=V, active="active"),)), 10)
-    assert not state.apply(wish, 11).refusal
-    assert wish.grants
+    assert not state.apply(request, 11).refusal
+    assert request.grants
     assert (state.rows[U].desired, homes(state)[U]) == (Desired.STARTED, [])
 
 
@@ -69,8 +69,8 @@ def test_room_is_made_by_the_leader() -> None:
     assert not start_with_grants(state, U, A).grants
 
 
-def test_a_unit_that_the_log_does_not_know_is_wished_for_all_the_same() -> None:
-    assert start_with_grants(at_rest(), U, A) == Wish(unit=U, desired=Desired.STARTED, node=A)
+def test_a_unit_that_the_log_does_not_know_is_requested_for_all_the_same() -> None:
+    assert start_with_grants(at_rest(), U, A) == SetDesired(unit=U, desired=Desired.STARTED, node=A)
 
 
 def test_a_copy_of_a_row_shares_nothing_that_can_be_changed() -> None:

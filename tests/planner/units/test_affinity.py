@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY, Preference
-from synod.model.placement import Company
+from synod.model.placement import Affinity
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Cluster, Location, Node, Pair, Resource, Role
 from synod.planner.pacemaker.schedule import plan as plan_by_core
-from synod.planner.units.placer import NATIVE, Board
+from synod.planner.units.placer import NATIVE, Placer
 from synod.planner.units.plan import Placement, decide
 from tests.planner.clusters import NODES, U, V, clusters, hold, make, spec_of
 
@@ -24,11 +24,11 @@ places = st.none() | st.sampled_from(NODES)
 
 
 def natively(
-    wish: int, likes: dict[UnitName, Scores], running: dict[UnitName, NodeName]
+    request: int, likes: dict[UnitName, Scores], running: dict[UnitName, NodeName]
 ) -> dict[UnitName, NodeName | None]:
     """Let the engine's planner place two units, of which the first would like something of the second."""
-    company = (Company(unit=V, score=abs(wish)),)
-    about = {"prefer_with" if wish > 0 else "prefer_apart": company}
+    company = (Affinity(unit=V, score=abs(request)),)
+    about = {"prefer_with" if request > 0 else "prefer_apart": company}
     prefer = {
         unit: tuple(Preference(attribute="name", value=node, score=score) for node, score in table.items())
         for unit, table in likes.items()
@@ -45,7 +45,7 @@ def natively(
 
 
 def as_pacemaker(
-    wish: int, likes: dict[UnitName, Scores], running: dict[UnitName, NodeName]
+    request: int, likes: dict[UnitName, Scores], running: dict[UnitName, NodeName]
 ) -> dict[UnitName, NodeName | None]:
     """Let the core do it as for an imported configuration, where INFINITY keeps what runs in its place."""
     found = plan_by_core(Cluster(
@@ -60,7 +60,7 @@ def as_pacemaker(
             for unit in (U, V)
         ],
         locations=[Location(resource=unit, scores=dict(table)) for unit, table in likes.items()],
-        pairs=[Pair(dependent=U, primary=V, score=wish)], tunables=NATIVE,
+        pairs=[Pair(dependent=U, primary=V, score=request)], tunables=NATIVE,
     ))  # fmt: skip
     where = {place.resource: place.nodes for place in found.places}
     return {unit: NodeName(where[unit][0][0]) if where.get(unit) else None for unit in (U, V)}
@@ -69,7 +69,7 @@ def as_pacemaker(
 @settings(max_examples=400)
 @given(st.sampled_from([-60, -45, -1, 1, 45, 60]), scores, scores, bans, places, st.booleans())
 def test_two_units_are_placed_as_by_pacemaker(
-    wish: int, first: Scores, second: Scores, banned: Scores, place: NodeName | None, is_second: bool
+    request: int, first: Scores, second: Scores, banned: Scores, place: NodeName | None, is_second: bool
 ) -> None:
     """One of them runs already, or the one with the wish has no other wishes."""
     running = {} if place is None else {V if is_second else U: place}
@@ -77,14 +77,14 @@ def test_two_units_are_placed_as_by_pacemaker(
         U: banned if place is None else {} if U in running else first,
         V: {} if V in running else second,
     }  # fmt: skip
-    assert natively(wish, likes, running) == as_pacemaker(wish, likes, running)
+    assert natively(request, likes, running) == as_pacemaker(request, likes, running)
 
 
 @given(clusters())
-def test_a_wish_about_another_unit_keeps_nobody_from_running(state: ClusterState) -> None:
+def test_a_request_about_another_unit_keeps_nobody_from_running(state: ClusterState) -> None:
     placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
     for row in state.rows.values():
-        before = Board(state, dict(placed)).open_nodes(row, placed)
+        before = Placer(state, dict(placed)).open_nodes(row, placed)
         bare = make(nodes=tuple(state.nodes))
         bare.nodes = state.nodes
         for unit, other in state.rows.items():
@@ -92,5 +92,5 @@ def test_a_wish_about_another_unit_keeps_nobody_from_running(state: ClusterState
             text = bare.specs.add(spec)
             bare.rows[unit] = replace(other, spec=spec, reports=dict.fromkeys(other.reports, text))
             bare.edges.replace(None, spec)
-        assert Board(bare, dict(placed)).open_nodes(bare.rows[row.unit], placed) == before
-        assert (Board(state, dict(placed)).place(row) is not None) == bool(before)
+        assert Placer(bare, dict(placed)).open_nodes(bare.rows[row.unit], placed) == before
+        assert (Placer(state, dict(placed)).place(row) is not None) == bool(before)

@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import Preference
-from synod.model.commands import Command, Desired, DrainNode, Ending, Wish
+from synod.model.commands import Command, Desired, DrainNode, SetDesired, StopReason
 from synod.model.placement import Spread, Use, capacity
 from synod.model.rows import Failure
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.planner.units.placer import NATIVE, Board
+from synod.planner.units.placer import NATIVE, Placer
 from synod.planner.units.plan import concerned, plan
 from synod.planner.whatif.dry_run import proofs, say, settle
 from tests.planner.clusters import NODES, A, B, U, V, W, hold, make, spec_of
@@ -26,28 +26,28 @@ STEPS_MAX = 200
 SPREADS = ((), (), (Spread(attribute="zone"),), (Spread(attribute="name", most=1),))
 
 
-def cluster(dice: random.Random, *, is_plain: bool) -> ClusterState:
+def cluster(rng: random.Random, *, is_plain: bool) -> ClusterState:
     """Return up to three nodes and seven units that use memory; plain ones ask for nothing else."""
-    nodes = NODES[: dice.randint(2, 3)]
-    units = [UnitName(f"{name}@{number}.service") for name in "ab" for number in range(dice.randint(1, 4))]
+    nodes = NODES[: rng.randint(2, 3)]
+    units = [UnitName(f"{name}@{number}.service") for name in "ab" for number in range(rng.randint(1, 4))]
     specs = [
-        UnitSpec(unit=unit, uses=(Use(attribute="memory", amount=dice.randint(1, 6)),)) if is_plain
+        UnitSpec(unit=unit, uses=(Use(attribute="memory", amount=rng.randint(1, 6)),)) if is_plain
         else UnitSpec(
-            unit=unit, priority=dice.choice((0, 0, 1)), instances=dice.choice((1, 1, 2)),
-            uses=(Use(attribute="memory", amount=dice.randint(1, 6)),), spread=dice.choice(SPREADS),
-            separate_from=tuple(name for name in units if name != unit and dice.random() < 0.05),
-            colocate_with=tuple(name for name in units if name < unit and dice.random() < 0.05),
-            prefer=(Preference(attribute="name", value=dice.choice(nodes), score=9),),
-            fails_back=dice.random() < 0.5,
+            unit=unit, priority=rng.choice((0, 0, 1)), instances=rng.choice((1, 1, 2)),
+            uses=(Use(attribute="memory", amount=rng.randint(1, 6)),), spread=rng.choice(SPREADS),
+            separate_from=tuple(name for name in units if name != unit and rng.random() < 0.05),
+            colocate_with=tuple(name for name in units if name < unit and rng.random() < 0.05),
+            prefer=(Preference(attribute="name", value=rng.choice(nodes), score=9),),
+            fails_back=rng.random() < 0.5,
         )
         for unit in units
     ]  # fmt: skip
     state = make(*specs, nodes=nodes)
     for name, zone in zip(nodes, "eew", strict=False):
-        state.nodes[name].attributes = {"memory": str(dice.randint(4, 12)), "zone": zone}
+        state.nodes[name].attributes = {"memory": str(rng.randint(4, 12)), "zone": zone}
     for row in state.rows.values():
         row.desired = None
-    state.properties["Strategy"] = dice.choice(("utilization", "minimal", "balanced"))
+    state.properties["Strategy"] = rng.choice(("utilization", "minimal", "balanced"))
     return decode_state(encode_state(state))
 
 
@@ -60,7 +60,7 @@ def has(state: ClusterState, node: NodeName) -> int:
     return capacity(state.nodes[node].attribute("memory"))
 
 
-def happen(dice: random.Random, state: ClusterState, command: Command) -> None:
+def happen(rng: random.Random, state: ClusterState, command: Command) -> None:
     """Let a command and all that follows from it happen, each proof at a moment of its own."""
     touched = dict.fromkeys(state.rows if isinstance(command, DrainNode) else say(state, command).units)
     if isinstance(command, DrainNode):
@@ -71,7 +71,7 @@ def happen(dice: random.Random, state: ClusterState, command: Command) -> None:
         if not possible:
             assert plan(state, list(state.rows)) is None
             return
-        chosen = dice.choice(possible)
+        chosen = rng.choice(possible)
         change = say(state, chosen)
         assert not change.refusal
         touched = dict.fromkeys(change.units) | ({} if chosen is found or found is None else touched)
@@ -91,23 +91,23 @@ def check_crowds(state: ClusterState) -> None:
 
 @settings(max_examples=150)
 @given(st.randoms(use_true_random=False))
-def test_room_is_never_exceeded_and_all_comes_to_rest(dice: random.Random) -> None:
-    state = cluster(dice, is_plain=False)
+def test_room_is_never_exceeded_and_all_comes_to_rest(rng: random.Random) -> None:
+    state = cluster(rng, is_plain=False)
     for _ in range(8):
-        unit, node = dice.choice(list(state.rows)), dice.choice(list(state.nodes))
-        wish = dice.choice((Desired.STARTED, Desired.STARTED, Desired.STOPPED))
+        unit, node = rng.choice(list(state.rows)), rng.choice(list(state.nodes))
+        request = rng.choice((Desired.STARTED, Desired.STARTED, Desired.STOPPED))
         is_drained = not state.nodes[node].is_drained
         drain = DrainNode(node=node, is_drained=is_drained)
-        happen(dice, state, drain if dice.random() < 0.2 else Wish(unit=unit, desired=wish, node=A))
+        happen(rng, state, drain if rng.random() < 0.2 else SetDesired(unit=unit, desired=request, node=A))
 
 
 @settings(max_examples=100)
 @given(st.randoms(use_true_random=False))
-def test_nothing_waits_that_would_fit(dice: random.Random) -> None:
+def test_nothing_waits_that_would_fit(rng: random.Random) -> None:
     """Against trying every assignment: others were moved where that helps, as many as may be."""
-    state = cluster(dice, is_plain=True)
-    for unit in dice.sample(list(state.rows), min(len(state.rows), 6)):
-        happen(dice, state, Wish(unit=unit, desired=Desired.STARTED, node=A))
+    state = cluster(rng, is_plain=True)
+    for unit in rng.sample(list(state.rows), min(len(state.rows), 6)):
+        happen(rng, state, SetDesired(unit=unit, desired=Desired.STARTED, node=A))
     running = [row for row in state.rows.values() if row.grants]
     for row in state.rows.values():
         if not row.is_wanted or row.grants:
@@ -121,8 +121,8 @@ def test_nothing_waits_that_would_fit(dice: random.Random) -> None:
             for node, size in zip(places, sizes, strict=True):
                 sums[node] += size
             assert any(sums[node] > has(state, node) for node in state.nodes), (row.unit, places)
-        board = Board(state, {one.unit: (next(iter(one.grants.values())).node,) for one in running})
-        assert all(board.refusals(row).values())
+        placer = Placer(state, {one.unit: (next(iter(one.grants.values())).node,) for one in running})
+        assert all(placer.refusals(row).values())
 
 
 def test_a_partner_is_not_placed_in_the_room_of_one_that_is_being_placed() -> None:
@@ -207,6 +207,6 @@ def test_who_has_lost_his_instance_gets_room_beside_another_one() -> None:
     state.nodes[A].attributes, state.nodes[B].attributes = {"memory": "2"}, {"memory": "2"}
     for unit, node in (U, B), (V, A), (W, B):
         hold(state, unit, node)
-    state.rows[U].failure = Failure(node=A, ending=Ending.FAILED, reason="result 'exit-code'")
+    state.rows[U].failure = Failure(node=A, ending=StopReason.FAILED, reason="result 'exit-code'")
     assert settle(state)
     assert [next(iter(state.rows[unit].grants.values())).node for unit in (U, V, W)] == [B, B, A]

@@ -7,8 +7,8 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY, Condition, Operator, Preference
-from synod.model.commands import Desired, Ending, NodeState, RoleWish
-from synod.model.rows import Failure, NodeRow, Row, Setback
+from synod.model.commands import Desired, NodeState, RequestedRole, StopReason
+from synod.model.rows import FailCount, Failure, NodeRow, Row
 from synod.model.spec import UnitSpec, digest
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import obstacles, refusal, stands_in_the_way
@@ -46,7 +46,7 @@ def test_a_node_that_is_fit() -> None:
 @pytest.mark.parametrize(
     ("keys", "text"),
     [
-        ({"role": RoleWish.WITNESS}, "a witness runs no units"),
+        ({"role": RequestedRole.WITNESS}, "a witness runs no units"),
         ({"state": NodeState.LOST}, "the node is lost"),
         ({"state": NodeState.LEAVING}, "the node is leaving"),
         ({"state": NodeState.UNMANAGED}, "the node is unmanaged"),
@@ -119,9 +119,9 @@ def test_nodes_that_the_annotation_rules_out() -> None:
 
 def test_a_node_on_which_it_failed_too_often() -> None:
     found = state(UnitSpec(unit=DB))
-    found.rows[DB].setbacks[A] = Setback(count=2, reason="result 'exit-code'")
+    found.rows[DB].fail_counts[A] = FailCount(count=2, reason="result 'exit-code'")
     assert say(found) == ""
-    found.rows[DB].setbacks[A] = Setback(count=3, reason="result 'exit-code'")
+    found.rows[DB].fail_counts[A] = FailCount(count=3, reason="result 'exit-code'")
     assert say(found) == "it failed there 3 times, FailureLimit=3: result 'exit-code'"
     assert say(found, B) == ""
 
@@ -158,12 +158,12 @@ def test_what_stands_in_the_way_of_a_wanted_unit() -> None:
     found = state(UnitSpec(unit=DB))
     row = found.rows[DB]
     assert stands_in_the_way(found, DB) == ""
-    row.failure = Failure(node=B, ending=Ending.FAILED, reason="result 'exit-code'")
+    row.failure = Failure(node=B, ending=StopReason.FAILED, reason="result 'exit-code'")
     assert stands_in_the_way(found, DB) == "db.service failed on b: result 'exit-code'"
-    row.setbacks = {A: Setback(count=3, reason="r"), B: Setback(count=4, reason="r")}
+    row.fail_counts = {A: FailCount(count=3, reason="r"), B: FailCount(count=4, reason="r")}
     assert stands_in_the_way(found, DB).endswith("result 'exit-code'; FailureLimit=3 is reached on a, b")
-    row.setbacks = {}
-    row.failure = replace(row.failure, ending=Ending.FINISHED, reason="gone")
+    row.fail_counts = {}
+    row.failure = replace(row.failure, ending=StopReason.FINISHED, reason="gone")
     assert stands_in_the_way(found, DB) == "db.service ended on b: gone"
     row.failure, row.desired = None, Desired.STOPPED
     assert "start it with: systemctl start db.service" in stands_in_the_way(found, DB)

@@ -9,14 +9,14 @@ from hypothesis import strategies as st
 
 from synod.base.ids import NodeName
 from synod.model.attributes import Preference
-from synod.model.commands import Desired, GrantOrder
+from synod.model.commands import Desired, NewGrant
 from synod.model.snapshot import encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.plan import plan
 from synod.planner.whatif.counterfactual import counterfactual
-from synod.planner.whatif.dry_run import Rehearsal, settle
+from synod.planner.whatif.dry_run import DryRun, settle
 from tests.planner.clusters import NODES, A, B, C, D, U, V, hold, make
 
 WAL = Preference(attribute="wal", value="@", score=1)
@@ -44,9 +44,9 @@ def roles(draw: st.DrawFn) -> ClusterState:
 
 @settings(max_examples=200)
 @given(roles(), st.randoms(use_true_random=False))
-def test_no_order_of_nodes_changes_a_plan(state: ClusterState, dice: random.Random) -> None:
+def test_no_order_of_nodes_changes_a_plan(state: ClusterState, rng: random.Random) -> None:
     names = list(state.nodes)
-    dice.shuffle(names)
+    rng.shuffle(names)
     other = replace(state, nodes={name: state.nodes[name] for name in names}, rows={})
     for unit, row in state.rows.items():
         observed = {name: row.observed[name] for name in names if name in row.observed}
@@ -72,7 +72,7 @@ def test_it_ends_where_an_instance_is(state: ClusterState) -> None:
 def orders(state: ClusterState) -> list[NodeName]:
     found = plan(state, [V])
     assert found is not None
-    return [order.node for order in found.grants if isinstance(order, GrantOrder) and order.unit == V]
+    return [order.node for order in found.grants if isinstance(order, NewGrant) and order.unit == V]
 
 
 def test_one_that_is_up_is_better_than_the_best() -> None:
@@ -97,7 +97,7 @@ def test_nothing_follows_what_nobody_wants() -> None:
 def test_why_it_is_not_where_the_other_one_is_down() -> None:
     state = make(UnitSpec(unit=U, instances=None), ROLE)
     state.applied, state.rows[U].observed = 7, {A: "active", B: "failed", C: "failed"}
-    answer = counterfactual(Rehearsal(encode_state(state)), V, B)
+    answer = counterfactual(DryRun(encode_state(state)), V, B)
     assert answer.found is not None
     verbs = [remedy.verb for remedy in answer.found.remedies]
     assert verbs == ["synodctl start u.service", "synodctl move v.service b"]

@@ -11,7 +11,7 @@ from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse
 from synod.config.specifiers import Host
-from synod.model.commands import Desired, SetAttribute, Wish
+from synod.model.commands import Desired, SetAttribute, SetDesired
 from tests.paths import TESTS
 from tests.planner.scripts import Stage
 
@@ -37,7 +37,9 @@ def is_placed(unit: str, texts: dict[str, str]) -> bool:
         stage.unit(annotation.spec)
     for name in texts:
         # Not by the stage: a wish may be refused, and then nothing is placed either.
-        stage.state.apply(Wish(unit=name, desired=Desired.STARTED, node=NodeName("node1")), next(indices))
+        stage.state.apply(
+            SetDesired(unit=name, desired=Desired.STARTED, node=NodeName("node1")), next(indices)
+        )
         stage.settle()
     row = stage.state.rows[UnitName(unit)]
     return row.spec is not None and len(row.grants) == row.spec.instances

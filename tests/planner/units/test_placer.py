@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
 from synod.model.commands import Desired, NodeState
-from synod.model.rows import Row, Setback
+from synod.model.rows import FailCount, Row
 from synod.model.state import ClusterState
-from synod.planner.units.placer import Board, followers
+from synod.planner.units.placer import Placer, followers
 from tests.planner.clusters import clusters
 from tests.planner.scripts import Stage, annotate
 
@@ -33,12 +33,12 @@ def row_of(found: Stage, unit: str) -> Row:
 
 def table(found: Stage, unit: str, **placed: str) -> dict[NodeName, int]:
     where = {UnitName(f"{name}.service"): tuple(map(NodeName, nodes)) for name, nodes in placed.items()}
-    scores = Board(found.state, where).weigh(row_of(found, unit))
+    scores = Placer(found.state, where).weigh(row_of(found, unit))
     return {node: score.points for node, score in scores.items()}
 
 
 def texts(found: Stage, unit: str, node: NodeName) -> list[str]:
-    return [reason.text for reason in Board(found.state, {}).weigh(row_of(found, unit))[node].reasons]
+    return [reason.text for reason in Placer(found.state, {}).weigh(row_of(found, unit))[node].reasons]
 
 
 def test_preferences_add_up() -> None:
@@ -63,7 +63,7 @@ def test_a_node_that_has_left_is_not_listed() -> None:
     assert list(table(found, "db")) == [A, B]
 
 
-def test_followers_add_their_wishes() -> None:
+def test_followers_add_their_requests() -> None:
     found = stage(address="Prefer=a:1", web="ColocateWith=address.service;Prefer=b:5;AvoidNodes=c")
     assert table(found, "address") == {A: 1, B: 5, C: -INFINITY}
     assert texts(found, "address", C) == ["web.service goes with it: AvoidNodes= names it"]
@@ -114,7 +114,7 @@ def test_a_follower_s_partner_that_is_nowhere_yet_is_no_obstacle_and_one_that_is
 
 def test_a_follower_that_failed_keeps_its_leader_away() -> None:
     found = stage(address="", web="ColocateWith=address.service;FailureLimit=1")
-    row_of(found, "web").setbacks = {B: Setback(count=1, reason="r")}
+    row_of(found, "web").fail_counts = {B: FailCount(count=1, reason="r")}
     assert table(found, "address", web="b") == {A: 0, B: -INFINITY, C: 0}
 
 
@@ -126,7 +126,7 @@ def test_a_follower_sends_nobody_away() -> None:
     )
     assert table(found, "address", batch="a") == {A: -INFINITY, B: 0, C: -INFINITY}
     row = row_of(found, "address")
-    score = Board(found.state, {UnitName("batch.service"): (A,)}).weigh(row)[A]
+    score = Placer(found.state, {UnitName("batch.service"): (A,)}).weigh(row)[A]
     assert not score.can_be_cleared
 
 
@@ -141,12 +141,12 @@ def test_a_follower_on_two_ways_is_heard_once_and_circles_beside_the_unit_end() 
 
 def test_points_then_load_then_name() -> None:
     one, two = UnitName("one.service"), UnitName("two.service")
-    board = Board(stage().state, {one: (A, B, C), two: (A,)})
-    assert board.choose({A: 5, B: 4, C: 4}) == A
-    assert board.choose({A: 4, B: 4, C: 4}) == B
-    assert board.choose({A: -5, B: -INFINITY}) == A
-    assert board.choose({A: -INFINITY}) is None
-    assert board.choose({}) is None
+    placer = Placer(stage().state, {one: (A, B, C), two: (A,)})
+    assert placer.choose({A: 5, B: 4, C: 4}) == A
+    assert placer.choose({A: 4, B: 4, C: 4}) == B
+    assert placer.choose({A: -5, B: -INFINITY}) == A
+    assert placer.choose({A: -INFINITY}) is None
+    assert placer.choose({}) is None
 
 
 def test_no_number_of_dislikes_rules_a_node_out() -> None:
@@ -156,9 +156,9 @@ def test_no_number_of_dislikes_rules_a_node_out() -> None:
         db=f"{keys};Prefer=a:-999999",
         web=f"{keys};Nodes=a",
     )
-    board = Board(found.state, {})
-    assert board.open_nodes(row_of(found, "address"), {}) == [A]
-    assert board.place(row_of(found, "address")) == A
+    placer = Placer(found.state, {})
+    assert placer.open_nodes(row_of(found, "address"), {}) == [A]
+    assert placer.place(row_of(found, "address")) == A
 
 
 def test_the_node_that_is_cleared_most_easily() -> None:
@@ -167,8 +167,8 @@ def test_the_node_that_is_cleared_most_easily() -> None:
     found.state.nodes[C].is_drained = True
 
     def clear(**placed: tuple[NodeName, ...]) -> tuple[NodeName | None, list[UnitName | None]]:
-        board = Board(found.state, {UnitName(f"{name}.service"): nodes for name, nodes in placed.items()})
-        node, obstacles = board.find_to_clear(db)
+        placer = Placer(found.state, {UnitName(f"{name}.service"): nodes for name, nodes in placed.items()})
+        node, obstacles = placer.find_to_clear(db)
         return node, [reason.yielding for reason in obstacles]
 
     assert clear(v=(A, B), w=(A,)) == (B, [v])
@@ -185,10 +185,12 @@ def test_words_and_decisions_agree(state: ClusterState, is_awaiting: bool) -> No
         row.awaited = list(state.nodes)[-1] if is_awaiting and not row.grants else None
     placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
     for row in state.rows.values():
-        board = Board(state, dict(placed))
-        table = board.weigh(row)
+        placer = Placer(state, dict(placed))
+        table = placer.weigh(row)
         nodes = [name for name, score in table.items() if score.is_open]
-        assert board.open_nodes(row, placed) == nodes
+        assert placer.open_nodes(row, placed) == nodes
         is_minimal = state.properties["Strategy"] == "minimal"
-        rank = {name: (-table[name].wishes, 0 if is_minimal else board.load[name], name) for name in nodes}
-        assert board.place(row) == min(nodes, key=lambda name: rank[name], default=None)
+        rank = {
+            name: (-table[name].preferences, 0 if is_minimal else placer.load[name], name) for name in nodes
+        }
+        assert placer.place(row) == min(nodes, key=lambda name: rank[name], default=None)

@@ -4,8 +4,8 @@
 from dataclasses import replace
 
 from synod.base.ids import Epoch, UnitName
-from synod.model.commands import Desired, Ending, GrantOrder, NodeState, Plan, RevokeOrder
-from synod.model.rows import Failure, Grant, Setback
+from synod.model.commands import Desired, NewGrant, NodeState, Plan, Revocation, StopReason
+from synod.model.rows import FailCount, Failure, Grant
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.units.plan import plan
@@ -23,7 +23,7 @@ def test_nothing_to_do_is_no_plan() -> None:
 
 def test_a_plan_is_bound_to_the_revision_it_was_computed_from() -> None:
     found = plan(make(UnitSpec(unit=U)), [U])
-    assert found == Plan(revision=7, grants=(GrantOrder(unit=U, instance=0, node=A),), revokes=())
+    assert found == Plan(revision=7, grants=(NewGrant(unit=U, instance=0, node=A),), revokes=())
 
 
 def test_ties_go_to_the_node_with_the_fewest_units_then_to_the_first_name() -> None:
@@ -54,7 +54,7 @@ def test_what_is_stopped_failed_or_never_asked_for_is_not_placed() -> None:
     state = make(*(UnitSpec(unit=unit) for unit in UNITS))
     state.rows[U].desired = Desired.STOPPED
     state.rows[V].desired = None
-    state.rows[W].failure = Failure(node=A, ending=Ending.FAILED, reason="exit-code")
+    state.rows[W].failure = Failure(node=A, ending=StopReason.FAILED, reason="exit-code")
     assert plan(state, UNITS) is None
 
 
@@ -71,7 +71,7 @@ def test_a_drain_takes_back_once() -> None:
     state.nodes[B].is_drained = True
     found = plan(state, UNITS)
     assert found is not None
-    assert found.revokes == (RevokeOrder(unit=U, instance=0, epoch=Epoch(1)),)
+    assert found.revokes == (Revocation(unit=U, instance=0, epoch=Epoch(1)),)
     assert found.grants == ()
     state.rows[U].grants[0] = Grant(instance=0, node=B, epoch=Epoch(1), is_revoked=True)
     assert plan(state, UNITS) is None
@@ -83,7 +83,7 @@ def test_a_move_takes_back_what_is_elsewhere() -> None:
     state.rows[U].pin = C
     found = plan(state, UNITS)
     assert found is not None
-    assert found.revokes == (RevokeOrder(unit=U, instance=0, epoch=Epoch(1)),)
+    assert found.revokes == (Revocation(unit=U, instance=0, epoch=Epoch(1)),)
     del state.rows[U].grants[0]
     assert orders(plan(state, UNITS)) == [(U, 0, C)]
 
@@ -173,7 +173,7 @@ def test_what_failed_too_often_calls_its_partner_away_unless_that_has_nowhere_to
     specs = (UnitSpec(unit=U), UnitSpec(unit=V, colocate_with=(U,), failure_limit=1))
     state = make(*specs)
     hold(state, U, A)
-    state.rows[V].setbacks = {A: Setback(count=1, reason="r")}
+    state.rows[V].fail_counts = {A: FailCount(count=1, reason="r")}
     assert revokes(plan(state, [V])) == [U]
     for node in (B, C):
         state.nodes[node].is_drained = True
@@ -209,7 +209,7 @@ def test_who_goes_along_does_not_hold_its_leader_back() -> None:
     follower = UnitSpec(unit=U, colocate_with=(W, V), failure_limit=1)
     state = make(follower, UnitSpec(unit=V), UnitSpec(unit=W, colocate_with=(V,)), nodes=(A, B))
     hold(state, W, A)
-    state.rows[U].setbacks = {A: Setback(count=1, reason="r")}
+    state.rows[U].fail_counts = {A: FailCount(count=1, reason="r")}
     assert settle(state)
     assert [nodes_of(state.rows[unit]) for unit in UNITS] == [(B,), (B,), (B,)]
 
@@ -219,5 +219,5 @@ def test_two_partners_that_would_have_to_agree_stay() -> None:
     state = make(UnitSpec(unit=U), UnitSpec(unit=V), both)
     hold(state, U, A)
     hold(state, V, A)
-    state.rows[W].setbacks = {A: Setback(count=1, reason="r")}
+    state.rows[W].fail_counts = {A: FailCount(count=1, reason="r")}
     assert plan(state, UNITS) is None

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY, Preference
-from synod.model.commands import Command, Desired, NodeState, RoleWish
+from synod.model.commands import Command, Desired, NodeState, RequestedRole
 from synod.model.rows import NodeRow
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec, digest
@@ -36,13 +36,15 @@ def attribute(node: NodeRow, name: str) -> str | None:
 
 
 def liked(node: NodeRow, spec: UnitSpec) -> list[Preference]:
-    return [wish for wish in spec.prefer if wish.condition.holds(attribute(node, wish.attribute))]
+    return [
+        request for request in spec.prefer if request.condition.holds(attribute(node, request.attribute))
+    ]
 
 
 def measured(node: NodeRow, spec: UnitSpec) -> list[int]:
     """Points for numbers: so many for each that the node has."""
-    numbers = [wish for wish in spec.prefer if wish.value == "@"]
-    return [wish.score * int(node.attributes.get(wish.attribute, 0)) for wish in numbers]
+    numbers = [request for request in spec.prefer if request.value == "@"]
+    return [request.score * int(node.attributes.get(request.attribute, 0)) for request in numbers]
 
 
 Kept = tuple[tuple[UnitName, NodeName], ...]
@@ -88,14 +90,14 @@ def standing(state: ClusterState, unit: UnitName, node: NodeName) -> list[bool]:
     return [
         machine.state is NodeState.ONLINE,
         not machine.is_drained,
-        machine.role is not RoleWish.WITNESS,
+        machine.role is not RequestedRole.WITNESS,
         not spec.nodes or node in spec.nodes,
         node not in spec.avoid_nodes,
         all(condition.holds(attribute(machine, condition.attribute)) for condition in spec.where),
         row.reports.get(node) == digest(spec),
         row.pin in (None, node),
-        node not in row.setbacks or not 0 < spec.failure_limit <= row.setbacks[node].count,
-        all(wish.score > -INFINITY for wish in liked(machine, spec)),
+        node not in row.fail_counts or not 0 < spec.failure_limit <= row.fail_counts[node].count,
+        all(request.score > -INFINITY for request in liked(machine, spec)),
     ]
 
 
@@ -112,35 +114,35 @@ def has_a_say(state: ClusterState, unit: UnitName, other: UnitName) -> bool:
     return spec_of(state, unit).has_influence or not state.rows[other].has_been_up
 
 
-def liking(state: ClusterState, unit: UnitName, node: NodeName, placed: Placement) -> list[int]:
+def preference_score(state: ClusterState, unit: UnitName, node: NodeName, placed: Placement) -> list[int]:
     """What two units have to say of being together, whoever of them says it."""
     spec = spec_of(state, unit)
-    found = [wish.score for wish in spec.prefer_with if node in placed.get(wish.unit, ())]
-    found += [-wish.score for wish in spec.prefer_apart if node in placed.get(wish.unit, ())]
+    found = [request.score for request in spec.prefer_with if node in placed.get(request.unit, ())]
+    found += [-request.score for request in spec.prefer_apart if node in placed.get(request.unit, ())]
     for other in state.rows:
         theirs, places = spec_of(state, other), placed.get(other, ())
         if not has_a_say(state, other, unit):
             continue
         spots = [name for name in state.nodes if all(standing(state, other, name))]
         is_next = is_coming(state, other) and not places
-        for wish in theirs.prefer_with:
-            if wish.unit == unit and node in places:
-                found.append(wish.score)
-            if wish.unit == unit and is_next and spots and node not in spots:
-                found.append(-wish.score)
-        for wish in theirs.prefer_apart:
-            if wish.unit == unit and (node in places or (is_next and spots == [node])):
-                found.append(-wish.score)
+        for request in theirs.prefer_with:
+            if request.unit == unit and node in places:
+                found.append(request.score)
+            if request.unit == unit and is_next and spots and node not in spots:
+                found.append(-request.score)
+        for request in theirs.prefer_apart:
+            if request.unit == unit and (node in places or (is_next and spots == [node])):
+                found.append(-request.score)
     return found
 
 
 def pleasure(state: ClusterState, unit: UnitName, node: NodeName, placed: Placement) -> list[int]:
     row, spec = state.rows[unit], spec_of(state, unit)
     machine = state.nodes[node]
-    found = [wish.score for wish in liked(machine, spec) if wish.score > -INFINITY]
+    found = [request.score for request in liked(machine, spec) if request.score > -INFINITY]
     found += measured(machine, spec)
     found += [spec.stickiness] if node in row.homes.values() else []
-    return found + liking(state, unit, node, placed)
+    return found + preference_score(state, unit, node, placed)
 
 
 Line = tuple[list[UnitName], list[int]]
@@ -203,7 +205,7 @@ def in_turn(state: ClusterState) -> list[UnitName]:
             return
         begun.append(unit)
         spec = spec_of(state, unit)
-        for other in sorted(wish.unit for wish in (*spec.prefer_with, *spec.prefer_apart)):
+        for other in sorted(request.unit for request in (*spec.prefer_with, *spec.prefer_apart)):
             if spec_of(state, other).priority == spec.priority:
                 visit(other)
         found.append(unit)
@@ -275,8 +277,8 @@ class Twin:
     def fail_back(self, unit: UnitName) -> None:
         """The first instance that would be placed where Prefer= is higher."""
         spec = spec_of(self.state, unit)
-        wishes = {
-            node: sum(wish.score for wish in liked(machine, spec)) + sum(measured(machine, spec))
+        preferences = {
+            node: sum(request.score for request in liked(machine, spec)) + sum(measured(machine, spec))
             for node, machine in self.state.nodes.items()
         }
         for home in nodes_of(self.state.rows[unit]):
@@ -286,7 +288,7 @@ class Twin:
             rank = {node: (-total(likes), self.load(node), node) for node, (_, likes) in found.items()}
             free = [node for node, (way, _) in found.items() if not way]
             self.placed[unit] = before
-            if free and wishes[min(free, key=lambda node: rank[node])] > wishes[home]:
+            if free and preferences[min(free, key=lambda node: rank[node])] > preferences[home]:
                 self.back(unit, home)
                 return
 
@@ -377,7 +379,7 @@ def test_nothing_moves_that_need_not(state: ClusterState) -> None:
         spec = spec_of(state, order.unit)
         weaker = [u for u in free if spec_of(state, u).priority > spec.priority]
         followed = [u for u in spec.colocate_with if u in free]
-        assert weaker or followed or any(state.rows[u].setbacks for u in free)
+        assert weaker or followed or any(state.rows[u].fail_counts for u in free)
 
 
 @settings(max_examples=200)
@@ -397,54 +399,54 @@ STEPS_MAX = 200
 """Plans and proofs after which four units have found their places."""
 
 
-def shuffled(dice: random.Random, items: Iterable[T]) -> list[T]:
+def shuffled(rng: random.Random, items: Iterable[T]) -> list[T]:
     found = list(items)
-    dice.shuffle(found)
+    rng.shuffle(found)
     return found
 
 
 @settings(max_examples=200)
 @given(clusters(), st.randoms(use_true_random=False))
-def test_no_order_changes_a_plan(state: ClusterState, dice: random.Random) -> None:
+def test_no_order_changes_a_plan(state: ClusterState, rng: random.Random) -> None:
     first = plan(state, list(state.rows))
 
-    other = make(nodes=tuple(shuffled(dice, state.nodes)))
+    other = make(nodes=tuple(shuffled(rng, state.nodes)))
     other.properties = state.properties
     for name in other.nodes:
         other.nodes[name] = replace(
-            state.nodes[name], attributes=dict(shuffled(dice, state.nodes[name].attributes.items()))
+            state.nodes[name], attributes=dict(shuffled(rng, state.nodes[name].attributes.items()))
         )
-    for unit in shuffled(dice, state.rows):
+    for unit in shuffled(rng, state.rows):
         row, spec = state.rows[unit], spec_of(state, unit)
         lists = (
             "nodes", "avoid_nodes", "where", "prefer", "colocate_with", "separate_from", "prefer_with",
             "prefer_apart",
         )  # fmt: skip
-        keys = {key: tuple(shuffled(dice, getattr(spec, key))) for key in lists}
+        keys = {key: tuple(shuffled(rng, getattr(spec, key))) for key in lists}
         mixed = replace(spec, **keys)  # type: ignore[arg-type]
         text = other.specs.add(mixed)
-        reports = dict.fromkeys(shuffled(dice, row.reports), text)
-        setbacks = dict(shuffled(dice, row.setbacks.items()))
-        other.rows[unit] = replace(row, spec=mixed, reports=reports, setbacks=setbacks)
+        reports = dict.fromkeys(shuffled(rng, row.reports), text)
+        fail_counts = dict(shuffled(rng, row.fail_counts.items()))
+        other.rows[unit] = replace(row, spec=mixed, reports=reports, fail_counts=fail_counts)
         other.edges.replace(None, mixed)
-    assert plan(other, shuffled(dice, other.rows)) == first
+    assert plan(other, shuffled(rng, other.rows)) == first
 
 
 @settings(max_examples=300)
 @given(clusters(), st.randoms(use_true_random=False))
-def test_interrupted_plans_come_to_rest(state: ClusterState, dice: random.Random) -> None:
+def test_interrupted_plans_come_to_rest(state: ClusterState, rng: random.Random) -> None:
     """Proofs come one at a time, in any order, each followed by a new plan of what it touched or of all."""
     state = decode_state(encode_state(state))  # nodes that are lost stay so: none of their proofs comes
     for row in state.rows.values():
         row.observed = {grant.node: "active" for grant in row.grants.values()}
     for _ in range(STEPS_MAX):
-        found = plan(state, shuffled(dice, state.rows))
+        found = plan(state, shuffled(rng, state.rows))
         possible: list[Command] = list(proofs(state))
-        if found is not None and (not possible or dice.random() < 0.5):
+        if found is not None and (not possible or rng.random() < 0.5):
             possible = [found]
         if not possible:
             break
-        assert not say(state, dice.choice(possible)).refusal
+        assert not say(state, rng.choice(possible)).refusal
         for unit, row in state.rows.items():
             places = nodes_of(row)
             assert len(row.counted) <= (spec_of(state, unit).instances or 0)

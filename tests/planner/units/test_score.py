@@ -38,7 +38,7 @@ def test_a_sum_of_dislikes_rules_nothing_out() -> None:
     found = score(-999_999, -999_999)
     assert found.points == -INFINITY
     assert found.is_open
-    assert found.wishes > -INFINITY
+    assert found.preferences > -INFINITY
     assert not score(5, -INFINITY).is_open
 
 
@@ -53,5 +53,5 @@ def test_a_node_can_be_cleared_if_all_that_is_in_the_way_makes_room() -> None:
     found = Score((weaker, Reason(3, "x")))
     assert not found.is_open
     assert found.can_be_cleared
-    assert found.wishes == 3
+    assert found.preferences == 3
     assert not Score((weaker, Reason(-INFINITY, "drained"))).can_be_cleared

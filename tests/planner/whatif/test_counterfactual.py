@@ -9,14 +9,14 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from synod.base.ids import NodeName, UnitName
-from synod.model.commands import NodeState, RoleWish
+from synod.model.commands import NodeState, RequestedRole
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import obstacles
 from synod.planner.whatif import counterfactual as subject
 from synod.planner.whatif.blockers import everywhere, on_node, whereabouts
 from synod.planner.whatif.counterfactual import Answer, attempt, counterfactual, find_stuck
-from synod.planner.whatif.dry_run import Rehearsal
+from synod.planner.whatif.dry_run import DryRun
 from synod.planner.whatif.remedies import Remedy
 from tests.planner.clusters import clusters, spec_of
 from tests.planner.scripts import Stage, annotate
@@ -42,7 +42,7 @@ def stage(*events: str, db: str = "", web: str = "", nodes: str = "abc") -> Stag
 
 def ask(made: Stage, unit: UnitName, node: str | None = None) -> tuple[str, list[str], list[str]] | None:
     site = NodeName(node) if node is not None else None
-    answer = counterfactual(Rehearsal(encode_state(made.state)), unit, site)
+    answer = counterfactual(DryRun(encode_state(made.state)), unit, site)
     assert answer.is_proved
     found = answer.found
     if found is None:
@@ -137,10 +137,10 @@ def test_who_is_about_to_leave_is_not_in_the_way() -> None:
 
 def test_the_number_of_trials_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     made = stage("drain a", "start db.service", db="AvoidNodes=a", nodes="a")
-    rehearsal = Rehearsal(encode_state(made.state))
+    dry_run = DryRun(encode_state(made.state))
     monkeypatch.setattr(subject, "TRIALS_MAX", 2)
     monkeypatch.setattr(subject, "GUESSES_MAX", 2)
-    assert counterfactual(rehearsal, DB) == Answer(found=None, is_proved=False)
+    assert counterfactual(dry_run, DB) == Answer(found=None, is_proved=False)
 
 
 def is_sane(state: ClusterState) -> bool:
@@ -151,7 +151,7 @@ def is_sane(state: ClusterState) -> bool:
         for unit, other in apart
         for grant in state.rows[unit].grants.values()
     )
-    witnesses = [node.name for node in state.nodes.values() if node.role is RoleWish.WITNESS]
+    witnesses = [node.name for node in state.nodes.values() if node.role is RequestedRole.WITNESS]
     is_kept = is_kept and not any(row.grant_on(name) for row in state.rows.values() for name in witnesses)
     groups = [company(state, unit) for unit in state.rows]
     return is_kept and not any(one in group and other in group for one, other in apart for group in groups)
@@ -182,24 +182,24 @@ def test_nothing_smaller_or_cheaper_does_it(state: ClusterState, data: st.DataOb
     unit = data.draw(st.sampled_from(list(state.rows)))
     site = data.draw(st.sampled_from([None, None, *state.nodes]))
     sites = [site] if site is not None else list(state.nodes)
-    rehearsal = Rehearsal(encode_state(state))
-    before = attempt(rehearsal, ())
+    dry_run = DryRun(encode_state(state))
+    before = attempt(dry_run, ())
     assert before is not None
     assume(find_stuck(before, unit, sites) == unit)
     constraints = in_force(before, unit, sites)
     assume(len(constraints) <= MOST)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(subject, "TRIALS_MAX", TRIALS)
-        answer = counterfactual(rehearsal, unit, site)
+        answer = counterfactual(dry_run, unit, site)
     found = answer.found
     assert answer.is_proved
     for size in range((len(found.remedies) if found is not None else len(constraints)) + 1):
         for chosen in combinations(constraints, size):
             if found is None or cost(chosen) < cost(found.remedies):
-                after = attempt(rehearsal, chosen)
+                after = attempt(dry_run, chosen)
                 assert after is None or find_stuck(after, unit, sites) is not None, chosen
     if found is not None:
-        after = attempt(rehearsal, found.remedies)
+        after = attempt(dry_run, found.remedies)
         assert after is not None
         assert found.node in sites
         assert after.rows[unit].grant_on(found.node) is not None

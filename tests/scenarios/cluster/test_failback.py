@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, SayAttribute
+from synod.engine.protocol.requests import AttributeRequest, Drain
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, row, spec, synodctl, systemctl, where
@@ -57,7 +57,7 @@ def test_neither_an_attribute_nor_an_annotation_moves_it() -> None:
     systemctl(world, "c", "start", "db")
     home = where(world, "db")
     other = "abc".replace(home, "")[0]
-    synodctl(world, "a", SayAttribute(node=NodeName(other), name="disk", value="fast"))
+    synodctl(world, "a", AttributeRequest(node=NodeName(other), name="disk", value="fast"))
     world.run(10 * SEC)
     assert where(world, "db") == home
     new = spec("db", prefer=f"{other}:10", fails_back=True)

@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, SayAttribute
+from synod.engine.protocol.requests import AttributeRequest, Drain
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
@@ -47,11 +47,11 @@ def test_a_failure_is_no_reason_to_leave_a_node_that_would_not_do_any_more(has_i
     monitor = on("monitor", "b", "c", colocate_with="db", has_influence=has_influence, failure_limit=1)
     world = cluster(spec("db", where="disk=fast"), monitor)
     for node in ("b", "c"):
-        synodctl(world, "a", SayAttribute(node=NodeName(node), name="disk", value="fast"))
+        synodctl(world, "a", AttributeRequest(node=NodeName(node), name="disk", value="fast"))
     for name in ("db", "monitor"):
         assert systemctl(world, "b", "start", name).status == 0
     assert (where(world, "db"), where(world, "monitor")) == ("b", "b")
-    synodctl(world, "a", SayAttribute(node=NodeName("b"), name="disk", value="slow"))
+    synodctl(world, "a", AttributeRequest(node=NodeName("b"), name="disk", value="slow"))
     world.run(SEC)  # the log hears a little later that db is up
     world["b"].services.crash(u("monitor"))
     world.run(20 * SEC)

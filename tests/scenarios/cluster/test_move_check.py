@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits
+from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, StartUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import Call, World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
@@ -89,7 +89,7 @@ def test_it_is_not_moved_to_make_room() -> None:
     web = on("web", "b", "c", prefer="b:10", uses="cpu:1", requires="db", after="db")
     world = cluster(DB, web, on("app", "b", uses="cpu:1"))
     for node in "bc":
-        synodctl(world, "a", SayAttribute(node=NodeName(node), name="cpu", value="1"))
+        synodctl(world, "a", AttributeRequest(node=NodeName(node), name="cpu", value="1"))
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "web").status == 0
     world.run(SEC)

@@ -8,7 +8,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.engine.protocol.effects import Effect, WriteGrant
 from synod.engine.protocol.events import Event
-from synod.engine.protocol.requests import Drain, MoveTo, SayTicket, StopUnits
+from synod.engine.protocol.requests import Drain, MoveTo, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.unit_files import GRANT
@@ -35,7 +35,7 @@ def running(**keys: object) -> World:
     db = spec("db", prefer="a:100", starts_first=True, **keys)
     world = cluster(db, on("web", "c", binds_to="db", after="db"))
     world.run(3 * SEC)
-    synodctl(world, "c", SayTicket(ticket="north", verb=TicketVerb.GRANT))
+    synodctl(world, "c", TicketRequest(ticket="north", verb=TicketVerb.GRANT))
     assert systemctl(world, "b", "start", "web").status == 0
     assert where(world, "db") == "a"
     behave(world, "db", start_usec=2 * SEC, stop_usec=1 * SEC)
@@ -94,7 +94,7 @@ def test_a_ticket_that_is_revoked_in_between_stops_both_at_once() -> None:
     world = running(tickets=("north",))
     move(world)
     world.run(SEC)
-    synodctl(world, "c", SayTicket(ticket="north", verb=TicketVerb.REVOKE))
+    synodctl(world, "c", TicketRequest(ticket="north", verb=TicketVerb.REVOKE))
     world.run(10 * MSEC)
     assert [grant.is_revoked for grant in row(world, "db").grants.values()] == [True, True]
 

@@ -6,9 +6,9 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import Tick
-from synod.engine.protocol.requests import SayAttribute, StartUnits, StopUnits
+from synod.engine.protocol.requests import AttributeRequest, StartUnits, StopUnits
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Desired, Wish, encode_command
+from synod.model.commands import Desired, SetDesired, encode_command
 from tests.scenarios.helpers import (
     DB,
     MSEC,
@@ -39,7 +39,7 @@ def test_without_a_quorum_a_stop_is_local_and_said_so() -> None:
     call = world.systemctl("a", "stop", u("db"))
     world.run(3 * SEC)
     assert call.status == 0
-    assert said(world["a"], MessageId.WISH_LOCAL_ONLY, "db")
+    assert said(world["a"], MessageId.REQUEST_LOCAL_ONLY, "db")
 
 
 def test_without_a_quorum_exclusive_units_stop_and_come_back_with_it() -> None:
@@ -85,7 +85,7 @@ def test_a_local_stop_that_somebody_overtook_is_dropped() -> None:
     world.wait(world.synodctl("c", StartUnits(unit=u("db"), is_waiting=False)))
     world.network.heal_all()
     world.run(5 * SEC)
-    assert said(world["a"], MessageId.WISH_DROPPED, "db")
+    assert said(world["a"], MessageId.REQUEST_DROPPED, "db")
     assert row(world, "db").desired is Desired.STARTED
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
 
@@ -154,11 +154,11 @@ def test_a_lost_node_holds_a_stop_up_only_if_an_instance_may_run_there(
 def test_a_lost_node_holds_a_stop_up_for_an_instance_that_ran_there_before_it_was_barred() -> None:
     world = cluster(on("db", "a"), spec("web", where="rack!=r1", requires="db", after="db", instances=None))
     world.run(3 * SEC)
-    synodctl(world, "a", SayAttribute(node=NodeName("c"), name="rack", value="r2"))
+    synodctl(world, "a", AttributeRequest(node=NodeName("c"), name="rack", value="r2"))
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(SEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
-    assert synodctl(world, "a", SayAttribute(node=NodeName("c"), name="rack", value="r1")).status == 0
+    assert synodctl(world, "a", AttributeRequest(node=NodeName("c"), name="rack", value="r1")).status == 0
     world["a"].kill_agent()  # the next one has not heard from c: only the log knows
     world.run(10 * SEC)
     systemctl(world, "a", "stop", "db")
@@ -192,12 +192,12 @@ def test_a_request_is_carried_out_once_however_often_it_is_in_the_log() -> None:
     agent = world["a"].agent
     assert agent is not None
     # What a change of leader between proposal and answer does: the same request, twice in the log.
-    wish = encode_command(Wish(unit=u("db"), desired=Desired.STOPPED, node=NodeName("a")))
+    request = encode_command(SetDesired(unit=u("db"), desired=Desired.STOPPED, node=NodeName("a")))
     world.grants.words.stopped[u("db")] = None
     for _ in range(2):
-        agent.node._log.propose(ReqId(client=NodeName("a"), boot="another", seq=1), wish)
+        agent.node._log.propose(ReqId(client=NodeName("a"), boot="another", seq=1), request)
         agent.step(Tick())
         world.run(SEC)
-    first, second = (entry.index for entry in world.log.committed if entry.payload == wish)
+    first, second = (entry.index for entry in world.log.committed if entry.payload == request)
     assert row(world, "db").revision == first < second
     assert world.log.replay() == state(world)

@@ -3,7 +3,7 @@
 
 from synod.base.ids import NodeName
 from synod.engine import status
-from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, SayTicket, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, MoveTo, PauseAll, StartUnits, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
@@ -98,11 +98,11 @@ def test_a_ticket_is_revoked_afterwards() -> None:
     db = [spec("db", tickets=("north",)), spec("all", tickets=("north",), instances=None)]
     world = cluster(*db)
     world.run(3 * SEC)
-    synodctl(world, "a", SayTicket(ticket="north", verb=TicketVerb.GRANT))
+    synodctl(world, "a", TicketRequest(ticket="north", verb=TicketVerb.GRANT))
     for unit in "db", "all":
         synodctl(world, "a", StartUnits(unit=u(unit), is_waiting=True))
     synodctl(world, "a", PauseAll(is_paused=True))
-    synodctl(world, "a", SayTicket(ticket="north", verb=TicketVerb.REVOKE))
+    synodctl(world, "a", TicketRequest(ticket="north", verb=TicketVerb.REVOKE))
     world.run(10 * SEC)
     assert (len(where(world, "db")), where(world, "all")) == (1, "abc")
     resume(world)

@@ -8,17 +8,17 @@ from synod.base.messages import MessageId
 from synod.engine import status
 from synod.engine.protocol.requests import (
     Adopt,
+    AttributeRequest,
     ConfirmOff,
     Drain,
     Leave,
     MoveTo,
     Remove,
     RestartUnits,
-    SayAttribute,
     StartUnits,
     StopUnits,
 )
-from synod.model.commands import Desired, NodeState, RoleWish
+from synod.model.commands import Desired, NodeState, RequestedRole
 from synod.sim.world import World
 from tests.scenarios.helpers import (
     DB,
@@ -73,7 +73,7 @@ def test_a_drained_node_gets_nothing_and_an_undrained_one_does() -> None:
 def test_large_nodes_are_preferred_and_why_says_so() -> None:
     world = cluster(spec("db", prefer="ram>=64:10 ram<16:-5"))
     for node, amount in zip("abc", ("8", "32", "64"), strict=True):
-        synodctl(world, "a", SayAttribute(node=NodeName(node), name="ram", value=amount))
+        synodctl(world, "a", AttributeRequest(node=NodeName(node), name="ram", value=amount))
     assert systemctl(world, "a", "start", "db").status == 0
     assert where(world, "db") == "c"
     scores = status.why(node_of(world, "a"), u("db"))
@@ -228,7 +228,7 @@ def test_a_name_is_free_once_the_log_has_let_go_of_it() -> None:
 def test_a_witness_runs_nothing() -> None:
     world = World(0, "abc", [on("db", "c")])
     world.form("b")
-    world.join("c", "a", RoleWish.WITNESS)
+    world.join("c", "a", RequestedRole.WITNESS)
     world.run_until(lambda: world.is_settled(NodeName("c")), "c is in")
     world.run(SEC)
     assert systemctl(world, "a", "start", "db").status == 1
@@ -246,7 +246,7 @@ def test_two_instances() -> None:
     assert "web inactive a" not in order.lines
 
 
-def test_the_dependant_stays_while_another_instance_carries_it() -> None:
+def test_the_dependent_stays_while_another_instance_carries_it() -> None:
     world = cluster(spec("db", instances=2), on("web", "a", requires="db", after="db"))
     systemctl(world, "a", "start", "web")
     becomes(world, lambda: len(where(world, "db")) == 2, "two copies run")
@@ -376,7 +376,7 @@ def test_a_unit_that_is_masked_moves_and_is_not_taken_for_one_that_ended() -> No
     agent.load_specs()
     becomes(world, lambda: where(world, "db") == "ab".replace(home, ""), "db has moved")
     assert row(world, "db").desired is Desired.STARTED
-    assert not row(world, "db").setbacks
+    assert not row(world, "db").fail_counts
 
 
 def test_a_rogue_copy_is_alarmed_and_stopped() -> None:
@@ -410,14 +410,14 @@ def test_who_was_removed_is_no_peer_of_an_agent_that_reads_the_past() -> None:
     becomes(world, lambda: world.is_settled(NodeName("a")), "a has a new agent")
     agent = world["a"].agent
     assert agent is not None
-    assert [member.name for member in agent._gossiper.core.members] == ["b"]
+    assert [member.name for member in agent._gossip_service.core.members] == ["b"]
 
 
 def test_a_start_that_finds_no_room_has_another_unit_moved_or_says_why() -> None:
     sizes = {"one": 3, "two": 3, "big": 6, "huge": 7}
     world = cluster(*(spec(name, uses=f"memory:{size}") for name, size in sizes.items()), nodes="ab")
     for node, amount in ("a", "6"), ("b", "8"):
-        request = SayAttribute(node=NodeName(node), name="memory", value=amount)
+        request = AttributeRequest(node=NodeName(node), name="memory", value=amount)
         assert synodctl(world, "a", request).status == 0
     for name in ("one", "two"):
         assert systemctl(world, "a", "start", name).status == 0

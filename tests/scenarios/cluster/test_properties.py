@@ -6,7 +6,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
 from synod.engine import status
-from synod.engine.protocol.requests import SayAttribute, SayProperty
+from synod.engine.protocol.requests import AttributeRequest, PropertyRequest
 from synod.sim.world import World
 from tests.scenarios.helpers import Order, cluster, node_of, spec, synodctl, systemctl, where
 
@@ -14,7 +14,7 @@ NAMES = ("one", "two", "three", "four")
 
 
 def choose(world: World, strategy: str) -> None:
-    assert synodctl(world, "b", SayProperty(name="Strategy", value=strategy)).status == 0
+    assert synodctl(world, "b", PropertyRequest(name="Strategy", value=strategy)).status == 0
 
 
 def world_with(strategy: str, *sizes: int) -> World:
@@ -22,7 +22,7 @@ def world_with(strategy: str, *sizes: int) -> World:
     units = [spec(name, uses=f"memory:{size}") for name, size in zip(NAMES, sizes, strict=False)]
     world = cluster(*units)
     for node, amount in ("a", "4"), ("b", "8"), ("c", "16"):
-        synodctl(world, "a", SayAttribute(node=NodeName(node), name="memory", value=amount))
+        synodctl(world, "a", AttributeRequest(node=NodeName(node), name="memory", value=amount))
     choose(world, strategy)
     return world
 

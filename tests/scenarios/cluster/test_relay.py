@@ -43,7 +43,7 @@ def test_a_stop_and_a_start_keep_the_order(cut: list[tuple[NodeName, NodeName]])
 
 @cuts
 @pytest.mark.parametrize("web", ["requires", "binds_to"])
-def test_a_restart_brings_the_dependant_back(cut: list[tuple[NodeName, NodeName]], web: str) -> None:
+def test_a_restart_brings_the_dependent_back(cut: list[tuple[NodeName, NodeName]], web: str) -> None:
     world = apart(*cut, web=web)
     order = Order(world)
     assert systemctl(world, "a", "restart", "db").status == 0
@@ -72,7 +72,7 @@ def test_nothing_is_started_on_the_word_of_a_node_that_nobody_hears() -> None:
     systemctl(world, "b", "stop", "web")
     world.network.cut(A, C)
     world.run(SEC)
-    assert not node_of(world, "b").desk.is_near(A)
+    assert not node_of(world, "b").view.is_near(A)
     call = world.systemctl("b", "start", u("web"))
     world.run(SEC)
     assert where(world, "web") == ""

@@ -2,7 +2,7 @@
 """A node that gets the state in one piece: what runs goes on, and nothing is done from what is past."""
 
 from synod.base.exits import ExitStatus
-from synod.engine.protocol.requests import SayAttribute, StartUnits, StopUnits
+from synod.engine.protocol.requests import AttributeRequest, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import (
@@ -36,7 +36,7 @@ def cut_off(world: World, node: str) -> None:
 def talk(world: World, node: str, count: int = 40) -> None:
     """Let the log grow until what it held before is gone."""
     for number in range(count):
-        assert synodctl(world, node, SayAttribute(node=node, name="n", value=str(number))).status == 0
+        assert synodctl(world, node, AttributeRequest(node=node, name="n", value=str(number))).status == 0
 
 
 def test_a_joiner_gets_the_state_in_one_piece_and_runs_units() -> None:
@@ -105,7 +105,7 @@ def test_the_outcome_of_a_command_whose_entry_came_in_a_snapshot_is_unknown() ->
     leader = world.leader()
     assert leader is not None
     asker, other = (name for name in "abc" if name != leader.name)
-    call = world.synodctl(asker, SayAttribute(node=world[asker].name, name="rack", value="7"))
+    call = world.synodctl(asker, AttributeRequest(node=world[asker].name, name="rack", value="7"))
     attributes = node_of(world, leader.name).state.nodes[world[asker].name].attributes
     world.run_until(lambda: attributes == {"rack": "7"}, "the leader has committed it")
     cut_off(world, asker)

@@ -74,14 +74,14 @@ def test_a_suspicion_takes_the_word_back() -> None:
     fall_silent(world, datagrams=True)
     world.run(SEC)
     assert not is_missed(world)
-    agent(world, "a").step(events.PeerThought(peer=B, status=Status.SUSPECT, accusers=(A,)))
+    agent(world, "a").step(events.PeerStatusChanged(peer=B, status=Status.SUSPECT, accusers=(A,)))
     world.run(100 * MSEC)
     assert is_missed(world)
 
 
 def test_an_answer_from_before_the_loss_says_nothing() -> None:
     world = pair()
-    agent(world, "a").step(events.PeerVouched(peer=B))
+    agent(world, "a").step(events.PeerAnsweredProbe(peer=B))
     world.run(1)
     fall_silent(world, datagrams=False)
     world.run(SILENT_USEC + 100 * MSEC)
@@ -90,7 +90,7 @@ def test_an_answer_from_before_the_loss_says_nothing() -> None:
 
 def test_a_leader_that_stood_still_waits_for_every_heartbeat() -> None:
     world = pair()
-    agent(world, "a").step(events.StoodStill(span=SEC))
+    agent(world, "a").step(events.NodeStalled(span=SEC))
     fall_silent(world, datagrams=False)
     world.run(BLIND_USEC - 100 * MSEC)
     assert not is_missed(world)
@@ -116,7 +116,7 @@ def test_no_opinion_moves_a_unit_of_a_node_that_is_heard() -> None:
     home = where(world, "db")
     for machine in world.machines.values():
         if machine.name != home and machine.agent is not None:
-            word = events.PeerThought(peer=NodeName(home), status=Status.FAULTY, accusers=(A, B, C))
+            word = events.PeerStatusChanged(peer=NodeName(home), status=Status.FAULTY, accusers=(A, B, C))
             machine.agent.step(word)
     world.run(20 * SEC)
     assert where(world, "db") == home
@@ -162,8 +162,8 @@ def test_a_node_whose_cable_is_out_blames_nobody() -> None:
 
 def test_a_member_that_left_takes_what_was_said_of_it_along() -> None:
     world = pair()
-    hearsay = agent(world, "a").node.hearsay
-    hearsay.take(events.PeerThought(peer=B, status=Status.SUSPECT, accusers=(A,)))
-    hearsay.take(events.PeerFacts(peer=B, facts=(("version", "1"),)))
-    hearsay.forget(B)
-    assert (hearsay.accusers(B), hearsay.fact(B, "version")) == ((), "")
+    suspicions = agent(world, "a").node.suspicions
+    suspicions.take(events.PeerStatusChanged(peer=B, status=Status.SUSPECT, accusers=(A,)))
+    suspicions.take(events.PeerFacts(peer=B, facts=(("version", "1"),)))
+    suspicions.forget(B)
+    assert (suspicions.accusers(B), suspicions.fact(B, "version")) == ((), "")

@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.engine import status
-from synod.engine.protocol.requests import Drain, MoveTo, SayTicket, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
@@ -35,7 +35,7 @@ MISSING = (
 
 
 def say(world: World, verb: str, name: str = "north", node: str = "a") -> None:
-    assert synodctl(world, node, SayTicket(ticket=name, verb=TicketVerb(verb))).status == 0
+    assert synodctl(world, node, TicketRequest(ticket=name, verb=TicketVerb(verb))).status == 0
 
 
 def running(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
@@ -82,13 +82,15 @@ def test_all_tickets_have_to_be_granted() -> None:
 
 
 @pytest.mark.parametrize(("loss", "cure"), [("revoke", "grant"), ("standby", "activate")])
-def test_what_runs_is_stopped_after_its_dependants_and_comes_back(loss: str, cure: str) -> None:
+def test_what_runs_is_stopped_after_its_dependents_and_comes_back(loss: str, cure: str) -> None:
     world, _ = running(DB, WEB, start="web")
     order = Order(world)
     say(world, loss)
     becomes(world, lambda: where(world, "db") + where(world, "web") == "", "both are down")
     assert order.index("web inactive") < order.index("db deactivating")
-    assert [(one.failure, one.setbacks) for one in (row(world, "db"), row(world, "web"))] == [(None, {})] * 2
+    assert [(one.failure, one.fail_counts) for one in (row(world, "db"), row(world, "web"))] == [
+        (None, {})
+    ] * 2
     assert f"synodctl ticket {cure} north" in reason(world, "web")
     say(world, cure)
     becomes(world, lambda: len(where(world, "db") + where(world, "web")) == 2, "both are back")
@@ -121,7 +123,7 @@ def test_frozen_it_is_not_restarted_by_its_own_node() -> None:
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_frozen_a_start_under_way_at_the_revoke_carries_its_dependants(instances: int | None) -> None:
+def test_frozen_a_start_under_way_at_the_revoke_carries_its_dependents(instances: int | None) -> None:
     """It comes up when its gate is closed already, and its hold needs the gate (storm 209757)."""
     db = on("db", "a", tickets=("north",), stops_without_ticket=False, instances=instances)
     world = cluster(db, on("web", "a", requires="db", after="db"))
@@ -171,7 +173,7 @@ def test_a_node_was_away_during_the_revoke() -> None:
     world.network.isolate(lambda name: name == home, tuple(world.machines))
     world.run(SEC)
     other = "abc".replace(home, "")[0]
-    world.wait(world.synodctl(other, SayTicket(ticket="north", verb=TicketVerb.REVOKE)), 60 * SEC)
+    world.wait(world.synodctl(other, TicketRequest(ticket="north", verb=TicketVerb.REVOKE)), 60 * SEC)
     world.run(20 * SEC)
     assert where(world, "db") == ""
     world.network.heal_all()
@@ -259,9 +261,9 @@ def test_list_tickets() -> None:
     world, _ = running(DB, spec("web", tickets=("south",)))
     leader = world.leader()
     assert leader is not None
-    synodctl(world, "a", SayTicket(ticket="east", verb=TicketVerb.GRANT, at_usec=5))
-    synodctl(world, "a", SayTicket(ticket="east", verb=TicketVerb.GRANT, at_usec=6))
-    synodctl(world, "a", SayTicket(ticket="east", verb=TicketVerb.STANDBY, at_usec=7))
+    synodctl(world, "a", TicketRequest(ticket="east", verb=TicketVerb.GRANT, at_usec=5))
+    synodctl(world, "a", TicketRequest(ticket="east", verb=TicketVerb.GRANT, at_usec=6))
+    synodctl(world, "a", TicketRequest(ticket="east", verb=TicketVerb.STANDBY, at_usec=7))
     assert status.list_tickets(node_of(world, leader.name)) == [
         {"ticket": "east", "state": "standby", "since": 7, "units": []},
         {"ticket": "north", "state": "granted", "since": None, "units": ["db.service"]},
@@ -285,7 +287,7 @@ def test_what_one_node_alone_has_started_needs_it_as_well() -> None:
 
 
 def test_a_start_that_is_refused_does_not_save_an_instance_without_its_ticket() -> None:
-    """Seed 98017: it replaced the stop job, which waited for a dependant."""
+    """Seed 98017: it replaced the stop job, which waited for a dependent."""
     db = spec("db", tickets=("north",), instances=None)
     world, _ = running(db, on("web", "c", binds_to="db", after="db"), start="web")
     behave(world, "web", stop_usec=2 * SEC)

@@ -6,7 +6,7 @@ from synod.base.messages import MessageId
 from synod.engine import status
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, Leave, Remove, StartUnits
-from synod.model.commands import NodeState, RoleWish
+from synod.model.commands import NodeState, RequestedRole
 from synod.sim.world import World
 from tests.scenarios.helpers import SEC, becomes, node_of, on, said, synodctl, systemctl, u, voters, where
 
@@ -17,7 +17,7 @@ def pair_and_witness(seed: int = 0) -> World:
     world = World(seed, "abw", [on("db", "a", "b")])
     world.form(["b"])
     world.run(2 * SEC)
-    assert world.join("w", "a", RoleWish.WITNESS).status == 0
+    assert world.join("w", "a", RequestedRole.WITNESS).status == 0
     world.run_until(lambda: world.is_settled(NodeName("w")), "the witness is there")
     world.run_until(lambda: voters(world) == ("a", "b", "w"), "three vote")
     world.run(2 * SEC)
@@ -69,7 +69,7 @@ def test_a_witness_leads_only_when_nobody_else_can() -> None:
 def test_a_witness_alone_with_one_node_does_not_vote() -> None:
     world = World(0, "aw", [on("db", "a")])
     world.form([])
-    assert world.join("w", "a", RoleWish.WITNESS).status == 0
+    assert world.join("w", "a", RequestedRole.WITNESS).status == 0
     world.run(5 * SEC)
     assert voters(world) == ("a",)
 

@@ -124,7 +124,7 @@ def test_a_stop_goes_before_a_start_whichever_unit_is_the_later_one(key: str, in
     order = Order(world)
     start = world.systemctl("c", "start", u("new"))
     world.run(500 * MSEC)
-    assert "until old.service has stopped" in node_of(world, "c").judge.verdict(u("new")).text
+    assert "until old.service has stopped" in node_of(world, "c").start_check.evaluate(u("new")).text
     assert world.wait(start, 1000 * MSEC).status == 0
     assert order.index("old inactive") < order.index("new activating")
 

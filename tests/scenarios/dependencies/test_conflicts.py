@@ -10,7 +10,7 @@ from tests.scenarios.helpers import SEC, Order, behave, cluster, on, systemctl, 
 INSTANCES = pytest.mark.parametrize("instances", [1, None])
 
 
-def rivals(*users: UnitSpec) -> World:
+def conflicts(*users: UnitSpec) -> World:
     world = cluster(on("old", "a"), on("new", "b", conflicts="old"), *users)
     world.run(2 * SEC)
     return world
@@ -28,7 +28,7 @@ def start(world: World, name: str) -> None:
 def test_of_two_that_are_wanted_the_one_that_says_so_runs(
     instances: int | None, key: str, names: str, running: str
 ) -> None:
-    world = rivals(on("web", "c", instances=instances, after=names, **{key: names}))
+    world = conflicts(on("web", "c", instances=instances, after=names, **{key: names}))
     if running:
         systemctl(world, "c", "start", running)
     order = Order(world)
@@ -39,13 +39,13 @@ def test_of_two_that_are_wanted_the_one_that_says_so_runs(
 
 @INSTANCES
 def test_what_is_required_beats_what_is_wanted(instances: int | None) -> None:
-    world = rivals(on("web", "c", instances=instances, requires="old", wants="new", after="old new"))
+    world = conflicts(on("web", "c", instances=instances, requires="old", wants="new", after="old new"))
     start(world, "web")
     assert [where(world, name) for name in ("old", "new", "web")] == ["a", "", "c"]
 
 
 @INSTANCES
-def test_a_rival_that_cannot_start_leaves_the_other_in(instances: int | None) -> None:
+def test_a_conflicting_unit_that_cannot_start_leaves_the_other_in(instances: int | None) -> None:
     web = on("web", "c", instances=instances, wants="old new", after="old new")
     world = cluster(on("old", "a"), on("new", "b", conflicts="old", requisite="disk"), on("disk", "a"), web)
     world.run(2 * SEC)
@@ -55,7 +55,7 @@ def test_a_rival_that_cannot_start_leaves_the_other_in(instances: int | None) ->
 
 def test_the_loser_is_not_waited_for_where_another_unit_would_start_it() -> None:
     app = on("app", "c", wants="old", after="old", instances=None)  # only its await wishes
-    world = rivals(on("web", "c", wants="old new", after="old new"), app)
+    world = conflicts(on("web", "c", wants="old new", after="old new"), app)
     start(world, "web")
     assert [where(world, name) for name in ("old", "new", "web")] == ["", "b", "c"]
     start(world, "app")
@@ -63,10 +63,10 @@ def test_the_loser_is_not_waited_for_where_another_unit_would_start_it() -> None
 
 
 @pytest.mark.parametrize("running", ["left", "right"])
-def test_wishes_of_an_instance_that_undo_each_other_come_to_an_end(running: str) -> None:
+def test_requests_of_an_instance_that_undo_each_other_come_to_an_end(running: str) -> None:
     """Each provider pulls in one of the two, and a slow third keeps the gate waiting."""
     web = on("web", "c", instances=None, wants="left right", requires="slow", after="slow")
-    world = rivals(on("left", "a", wants="old"), on("right", "b", wants="new"), on("slow", "a"), web)
+    world = conflicts(on("left", "a", wants="old"), on("right", "b", wants="new"), on("slow", "a"), web)
     behave(world, "slow", start_usec=SEC)
     systemctl(world, "c", "start", running)
     entries = len(world.log.committed)

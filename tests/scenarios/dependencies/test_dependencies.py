@@ -85,7 +85,7 @@ def test_a_start_fails_that_requires_what_has_no_requisite() -> None:
 
 
 @pytest.mark.parametrize("keys", COMPANIONS, ids=str)
-def test_a_stop_takes_along_and_is_no_wish(keys: dict[str, str]) -> None:
+def test_a_stop_takes_along_and_is_no_request(keys: dict[str, str]) -> None:
     world = both(pair(**keys))
     order = Order(world)
     assert systemctl(world, "a", "stop", "db").status == 0
@@ -153,7 +153,7 @@ def test_what_went_down_with_a_unit_that_runs_everywhere_comes_back_with_it() ->
     world["b"].kill_agent()
     world.run(10 * SEC)
     assert where(world, "web") == "", "a new agent started it without its provider"
-    assert "went down with db.service" in world["b"].agent.node.judge.verdict(u("web")).text
+    assert "went down with db.service" in world["b"].agent.node.start_check.evaluate(u("web")).text
     assert systemctl(world, "a", "start", "db").status == 0
     becomes(world, lambda: places(world) == ("a", "b"), "it comes back with the other one")
 

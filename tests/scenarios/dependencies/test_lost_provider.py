@@ -105,7 +105,7 @@ def test_its_last_instance_goes_down_unheard(mishap: str) -> None:
     comes_back(world)
 
 
-def test_a_stop_says_which_dependant_it_waits_for() -> None:
+def test_a_stop_says_which_dependent_it_waits_for() -> None:
     world = running(1, "b")
     behave(world, "web", stop_usec=5 * SEC)
     world["b"].power_cut()

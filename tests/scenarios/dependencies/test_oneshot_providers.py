@@ -7,8 +7,8 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.protocol.events import UnitSeen
-from synod.engine.protocol.requests import MoveTo, Place, RestartUnits, SayAttribute, StartUnits
+from synod.engine.protocol.events import UnitObserved
+from synod.engine.protocol.requests import AttributeRequest, GateRequest, MoveTo, RestartUnits, StartUnits
 from synod.model.commands import Desired
 from synod.model.transaction import CIRCLES_MAX
 from synod.model.unit_state import LocalUnit
@@ -174,7 +174,7 @@ def test_it_is_not_done_again_for_what_leaves_to_make_room() -> None:
         on("web", "a", uses="memory:1", requires="tables", after="tables", separate_from="report"),
     )
     behave(world, "tables", is_brief=True)
-    assert synodctl(world, "a", SayAttribute(node=NodeName("a"), name="memory", value="4")).status == 0
+    assert synodctl(world, "a", AttributeRequest(node=NodeName("a"), name="memory", value="4")).status == 0
     systemctl(world, "a", "start", "web")
     world.systemctl("a", "start", u("report"))
     becomes(world, lambda: where(world, "report") == "a", "the more important one has the node")
@@ -228,7 +228,7 @@ def test_a_unit_is_up_for_others_once_what_it_comes_after_is_given_up_again() ->
     world.run_until(lambda: world["a"].services.show(u("app")).active == "activating", "app starts")
     world.systemctl("c", "start", u("tables"))
     world.run(300 * MSEC)
-    node_of(world, "a").desk.touch([u("app")])  # as any news of web does
+    node_of(world, "a").view.touch([u("app")])  # as any news of web does
     becomes(world, lambda: node_of(world, "b").readiness.is_up(u("app")), "others know that app is up")
 
 
@@ -251,11 +251,11 @@ def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> No
     systemctl(world, "a", "start", "other")  # the fuse burns: a gate opens at once
     agent = world["a"].agent
     assert agent is not None
-    agent.node.desk.is_booting = True
-    agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), job="start")))
-    synodctl(world, "a", Place(unit=u("db"), job="start"))
-    world.run_until(lambda: u("db") in agent.node.desk.gates, "the gate is open")
-    agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), was_skipped=True)))
+    agent.node.view.is_booting = True
+    agent.step(UnitObserved(unit=LocalUnit(unit=u("db"), job="start")))
+    synodctl(world, "a", GateRequest(unit=u("db"), job="start"))
+    world.run_until(lambda: u("db") in agent.node.view.gates, "the gate is open")
+    agent.step(UnitObserved(unit=LocalUnit(unit=u("db"), was_skipped=True)))
     becomes(world, lambda: where(world, "db") == "a", "db runs")
 
 

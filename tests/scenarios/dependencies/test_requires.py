@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.engine.protocol.events import Received
-from synod.engine.protocol.messages import Order
+from synod.engine.protocol.messages import RemoteJob
 from synod.engine.protocol.requests import RestartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import mirror_of
@@ -87,11 +87,11 @@ def test_so_does_one_by_synodctl() -> None:
 def test_but_not_when_a_stop_has_overtaken_its_order() -> None:
     world = bereft()
     world.synodctl("b", StopUnits(unit=u("web"), is_waiting=False))
-    world.run_until(lambda: not node_of(world, "c").desk.row(u("web")).is_wanted, "the stop is known")
+    world.run_until(lambda: not node_of(world, "c").view.row(u("web")).is_wanted, "the stop is known")
     world.run(MSEC)
     agent = world["c"].agent
     assert agent is not None
-    agent.step(Received(peer=NodeName("a"), message=Order(order=1, unit=u("web"), verb="restart")))
+    agent.step(Received(peer=NodeName("a"), message=RemoteJob(order=1, unit=u("web"), verb="restart")))
     world.run(10 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("", "")
 
@@ -119,7 +119,7 @@ def test_a_new_agent_does_not_judge_a_start_by_half_of_the_log(seed: int) -> Non
     assert where(world, "db") == "b"
 
 
-def test_a_restart_that_wishes_does_not_undo_a_stop_that_comes_after_it() -> None:
+def test_a_restart_that_requests_does_not_undo_a_stop_that_comes_after_it() -> None:
     world = bereft()
     world.systemctl("c", "restart", u("web"))
     world.run(500 * MSEC)

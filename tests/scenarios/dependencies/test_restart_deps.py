@@ -55,7 +55,7 @@ def stop(world: World, name: str) -> None:
 
 @pytest.mark.parametrize("caches", [1, None])
 @BOTH
-def test_a_restart_starts_what_its_dependants_require(instances: int, caches: int) -> None:
+def test_a_restart_starts_what_its_dependents_require(instances: int, caches: int) -> None:
     world = crash_cache(running(instances, caches))
     assert systemctl(world, "a", "restart", "db").status == 0
     assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", "b", "c"), 2)
@@ -149,7 +149,7 @@ def test_nor_on_the_one_that_restarts() -> None:
     assert (places(world), world["c"].services.runs(u("web"))) == (("a", "", "c"), 2)
 
 
-def test_nothing_is_started_for_a_dependant_that_is_down() -> None:
+def test_nothing_is_started_for_a_dependent_that_is_down() -> None:
     world = crash_cache(running())
     stop(world, "web")
     systemctl(world, "a", "restart", "db")

@@ -19,8 +19,8 @@ SLOW_USEC: Final = 3 * SEC
 """Of the follower's stop: longer than a stop is waited for that has no job."""
 
 
-def running(*specs: UnitSpec, everywhere: str = "") -> World:
-    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+def running(*specs: UnitSpec, per_node: str = "") -> World:
+    world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     for one in specs:
         systemctl(world, one.nodes[0], "start", one.unit.removesuffix(".service"))
     world.run(SEC)
@@ -28,8 +28,8 @@ def running(*specs: UnitSpec, everywhere: str = "") -> World:
     return world
 
 
-def pair(everywhere: str = "", **keys: object) -> World:
-    return running(on("db", "b"), on("web", "c", after="db", **keys), everywhere=everywhere)
+def pair(per_node: str = "", **keys: object) -> World:
+    return running(on("db", "b"), on("web", "c", after="db", **keys), per_node=per_node)
 
 
 def is_in_order(order: Order) -> bool:
@@ -51,9 +51,9 @@ CASES: Final = [(why, name) for why in CAUSES for name in ("", "db", "web") if w
 
 
 @pytest.mark.parametrize("keys", [{}, {"wants": "db"}], ids=["after", "wants"])
-@pytest.mark.parametrize(("cause", "everywhere"), CASES)
-def test_a_follower_that_stops_is_waited_for(cause: str, everywhere: str, keys: dict[str, str]) -> None:
-    world = pair(everywhere, **keys)
+@pytest.mark.parametrize(("cause", "per_node"), CASES)
+def test_a_follower_that_stops_is_waited_for(cause: str, per_node: str, keys: dict[str, str]) -> None:
+    world = pair(per_node, **keys)
     order = Order(world)
     CAUSES[cause](world, "c")
     world.run(300 * MSEC)
@@ -62,10 +62,10 @@ def test_a_follower_that_stops_is_waited_for(cause: str, everywhere: str, keys: 
     assert is_in_order(order)
 
 
-@pytest.mark.parametrize("everywhere", ["", "db", "web"])
+@pytest.mark.parametrize("per_node", ["", "db", "web"])
 @pytest.mark.parametrize("seed", range(4))
-def test_all_nodes_go_down_at_once_in_order(everywhere: str, seed: int) -> None:
-    world = pair(everywhere, wants="db")
+def test_all_nodes_go_down_at_once_in_order(per_node: str, seed: int) -> None:
+    world = pair(per_node, wants="db")
     world.run(seed * 37 * MSEC)
     order = Order(world)
     for machine in world.machines.values():
@@ -94,7 +94,7 @@ def test_a_follower_that_runs_on_is_not_waited_for() -> None:
 
 @pytest.mark.parametrize("fault", ["power", "agent", "hang"])
 def test_a_follower_that_cannot_be_asked_is_not_waited_for(fault: str) -> None:
-    world = pair(everywhere="web")
+    world = pair(per_node="web")
     machine = world["c"]
     machine.is_agent_wanted = False
     faults = {"power": machine.power_cut, "agent": machine.kill_agent}
@@ -103,7 +103,7 @@ def test_a_follower_that_cannot_be_asked_is_not_waited_for(fault: str) -> None:
 
 
 def test_a_follower_is_not_waited_for_while_it_has_another_instance() -> None:
-    world = running(on("db", "b", "a"), on("web", "c", after="db"), everywhere="db")
+    world = running(on("db", "b", "a"), on("web", "c", after="db"), per_node="db")
     systemctl(world, "a", "start", "db")
     world.systemctl("c", "restart", u("web"))
     world.run(300 * MSEC)
@@ -150,7 +150,7 @@ def test_a_node_that_loses_its_lease_waits_for_no_follower() -> None:
 
 def test_a_node_that_is_heard_but_counts_as_fenced_is_not_asked() -> None:
     """It answers no barrier until it is back as another incarnation."""
-    node = node_of(pair(everywhere="web"), "b")
-    assert hosts(node.desk, node.readiness, [u("web")]) == ["a", "c"]
+    node = node_of(pair(per_node="web"), "b")
+    assert hosts(node.view, node.readiness, [u("web")]) == ["a", "c"]
     node.state.nodes[NodeName("c")].state = NodeState.FENCED
-    assert hosts(node.desk, node.readiness, [u("web")]) == ["a"]
+    assert hosts(node.view, node.readiness, [u("web")]) == ["a"]

@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import MoveTo, Request, SayTicket, StartUnits, StopUnits
+from synod.engine.protocol.requests import MoveTo, Request, StartUnits, StopUnits, TicketRequest
 from synod.model.commands import TicketVerb
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
@@ -13,7 +13,7 @@ from tests.scenarios.helpers import SEC, becomes, cluster, on, synodctl, systemc
 BOTH = pytest.mark.parametrize("instances", [1, None])
 STOP = StopUnits(unit=u("db"), is_waiting=True)
 MOVE = MoveTo(unit=u("db"), node=NodeName("a"))
-GRANT, REVOKE = (SayTicket(ticket="north", verb=TicketVerb(verb)) for verb in ("grant", "revoke"))
+GRANT, REVOKE = (TicketRequest(ticket="north", verb=TicketVerb(verb)) for verb in ("grant", "revoke"))
 
 
 def running(*specs: UnitSpec) -> World:

@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share, split_share
-from synod.engine.protocol.requests import Drain, ReleaseHold, StartUnits, StopUnits
+from synod.engine.protocol.requests import Drain, HoldRequest, StartUnits, StopUnits
 from synod.model.placement import Share
 from tests.scenarios.helpers import (
     MSEC,
@@ -86,7 +86,7 @@ def test_two_instances_are_needed(key: str) -> None:
     assert places(world) == ("b", "c" if key == "requires" else "")
 
 
-def test_the_last_but_one_of_two_stops_after_its_dependant() -> None:
+def test_the_last_but_one_of_two_stops_after_its_dependent() -> None:
     world = cluster(on("db", "a", "b", instances=2), on("web", "c", requires="db", shares=share("db+2")))
     systemctl(world, "a", "start", "web")
     order = Order(world)
@@ -141,7 +141,7 @@ def test_what_is_needed_by_what_still_waits_stays_up() -> None:
     [("restart", False, True), ("try-restart", False, True), ("start", True, True), ("stop", True, False)],
 )
 def test_which_jobs_bring_a_unit_back(job: str, has_failed: bool, is_restart: bool) -> None:
-    assert ReleaseHold(unit=u("db"), job=job, has_failed=has_failed).is_restart is is_restart
+    assert HoldRequest(unit=u("db"), job=job, has_failed=has_failed).is_restart is is_restart
 
 
 def test_a_start_that_is_called_off_takes_nothing_along() -> None:
@@ -199,7 +199,7 @@ def test_nobody_waits_for_a_unit_whose_requisite_did_not_come() -> None:
     assert (*places(world), where(world, "mid")) == ("", "c", "")
 
 
-def test_a_start_that_needs_no_grant_stops_a_rival_that_is_only_wanted() -> None:
+def test_a_start_that_needs_no_grant_stops_a_conflicting_unit_that_is_only_wanted() -> None:
     web = on("web", conflicts="db", instances=None)
     world = cluster(on("db", "a"), web)
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
@@ -222,7 +222,7 @@ def test_a_start_that_takes_too_long_is_a_failure_for_others() -> None:
     assert places(world) == ("a", "b")
 
 
-def test_what_is_stopped_while_it_starts_goes_down_after_its_dependants() -> None:
+def test_what_is_stopped_while_it_starts_goes_down_after_its_dependents() -> None:
     """Its gate was closed before it was up, so it has no hold that would ask."""
     world = cluster(on("db", "a", "c"), on("web", "b", requires="db", after="db"))
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
@@ -237,7 +237,7 @@ def test_what_is_stopped_while_it_starts_goes_down_after_its_dependants() -> Non
     assert order.index("web inactive b") < order.index("db deactivating c")
 
 
-def test_a_provider_that_went_down_with_its_dependant_comes_back_before_it() -> None:
+def test_a_provider_that_went_down_with_its_dependent_comes_back_before_it() -> None:
     world = cluster(on("db", "a"), on("web", "b", requires="db", propagates_stop_to="db", failure_limit=3))
     assert systemctl(world, "b", "start", "web").status == 0
     world["b"].services.crash(u("web"))
@@ -322,10 +322,10 @@ def test_nobody_waits_for_what_hangs_on_a_unit_that_was_stopped_wherever_it_may_
     assert call.status == 0
     assert call.ended is not None
     assert call.ended - call.begun < SEC
-    reason = node_of(world, "a").judge.verdict(u("web")).text
+    reason = node_of(world, "a").start_check.evaluate(u("web")).text
     assert reason.endswith(": db.service is down; start it with: systemctl start db.service")
     synodctl(world, "a", Drain(node=NodeName("c"), is_drained=True))
-    reason = node_of(world, "a").judge.verdict(u("web")).text
+    reason = node_of(world, "a").start_check.evaluate(u("web")).text
     assert reason.endswith(": db.service may run on none of the nodes that are here")
 
 
@@ -344,7 +344,7 @@ def test_nobody_waits_for_a_unit_that_stays_down_with_another_one() -> None:
     assert (*places(world), where(world, "mid")) == ("", "c", "")
 
 
-def test_nobody_waits_for_what_needs_a_unit_that_goes_down_with_a_rival() -> None:
+def test_nobody_waits_for_what_needs_a_unit_that_goes_down_with_a_conflicting_unit() -> None:
     """The start of web wants app, which needs mid, and stops db, of which mid is a part."""
     mid = on("mid", "b", part_of="db", wants="db", after="db")
     app = on("app", "b", requires="mid", after="mid", dependency_timeout_usec=5 * SEC)

@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff
 from synod.model.commands import NodeState
@@ -32,7 +32,7 @@ def test_with_a_device_units_run_on_without_a_quorum_and_move_when_it_confirms()
     with_devices(world, "b", "works", "a", "c")
     systemctl(world, "a", "start", "db")
     assert where(world, "db") == "b"
-    assert world["b"].services.show(FUSE).active == "inactive"
+    assert world["b"].services.show(WATCHDOG).active == "inactive"
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 5 * SEC)
     assert state_of(world, "b") is NodeState.FENCED
@@ -55,7 +55,7 @@ def test_a_conflict_with_what_a_lost_node_may_still_run(cure: str) -> None:
     start = world.systemctl("b", "start", u("web"))
     if cure != "a device":
         world.run(3 * SEC)
-        text = node_of(world, "a").judge.verdict(u("web")).text
+        text = node_of(world, "a").start_check.evaluate(u("web")).text
         assert text.endswith("may still run on c; if that has no power: synodctl confirm-off c --yes")
         assert synodctl(world, "a", ConfirmOff(node=NodeName("c"))).status == 0
     assert world.wait(start).status == 0
@@ -91,7 +91,7 @@ def test_a_device_that_does_not_confirm_proves_nothing(behaviour: str) -> None:
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 70 * SEC)
 
 
-def test_a_node_whose_last_device_is_gone_lights_its_fuse_before_it_promises_it() -> None:
+def test_a_node_whose_last_device_is_gone_lights_its_watchdog_before_it_promises_it() -> None:
     world = cluster(on("db", "b", "c"))
     world.run(3 * SEC)
     with_devices(world, "b", "works", "c")
@@ -100,7 +100,7 @@ def test_a_node_whose_last_device_is_gone_lights_its_fuse_before_it_promises_it(
     assert world["c"].agent is not None
     world["c"].agent.step(DevicesLoaded(targets=()))
     world.run(2 * SEC)
-    assert state(world).nodes[NodeName("b")].has_fuse
-    assert world["b"].services.show(FUSE).active == "active"
+    assert state(world).nodes[NodeName("b")].has_watchdog
+    assert world["b"].services.show(WATCHDOG).active == "active"
     world["b"].power_cut()
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 8 * SEC)

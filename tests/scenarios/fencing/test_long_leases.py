@@ -59,7 +59,7 @@ def test_its_units_run_on_for_the_same_share_of_it() -> None:
 
 @pytest.mark.parametrize("is_lowered", [False, True])
 @pytest.mark.parametrize("has_new_leader", [False, True])
-def test_the_others_wait_for_its_fuse_and_say_so(*, is_lowered: bool, has_new_leader: bool) -> None:
+def test_the_others_wait_for_its_watchdog_and_say_so(*, is_lowered: bool, has_new_leader: bool) -> None:
     world = running()
     if is_lowered:
         configure(world, 5 * SEC)
@@ -89,7 +89,7 @@ def test_a_shorter_one_counts_for_the_others_from_the_next_boot() -> None:
 def test_what_an_earlier_incarnation_has_asked_for_does_not_count() -> None:
     """A new agent replays it, and the others may know better by then."""
     node = node_of(running(), "b")
-    node.desk.boot = "later"
+    node.view.boot = "later"
     assert node.lease.timing.lease == 5 * SEC
 
 
@@ -98,7 +98,7 @@ def test_it_does_not_count_before_the_log_has_it() -> None:
     cut_off(world)
     configure(world, 3 * LONG)
     assert lengths(world)[0] <= LONG
-    assert world["b"].fuse_left < LONG - 4 * SEC + 100 * MSEC
+    assert world["b"].watchdog_left < LONG - 4 * SEC + 100 * MSEC
 
 
 def test_a_proof_that_was_reckoned_with_the_shorter_one_is_refused() -> None:

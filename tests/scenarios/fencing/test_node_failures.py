@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.model.commands import Desired, NodeState
 from synod.sim.world import World
@@ -192,7 +192,7 @@ def test_a_node_that_is_cut_off_stops_its_units_and_comes_back_as_another_incarn
     assert len(where(world, "db")) == 1
 
 
-def test_a_unit_that_stops_too_slowly_is_ended_by_the_fuse() -> None:
+def test_a_unit_that_stops_too_slowly_is_ended_by_the_watchdog() -> None:
     world = cluster(DB)
     behave(world, "db", stop_usec=8 * SEC)
     world.run(3 * SEC)
@@ -271,7 +271,7 @@ def test_nothing_is_started_on_the_word_of_a_provider_that_cannot_be_heard() -> 
 
 
 @pytest.mark.parametrize("delay", [0, 500, 1000, 2000])
-def test_an_agent_that_stops_leaves_no_fuse_that_is_just_being_lit(delay: int) -> None:
+def test_an_agent_that_stops_leaves_no_watchdog_that_is_just_being_lit(delay: int) -> None:
     """It would reset the machine a few seconds later."""
     world = cluster(on("db", "c"))
     world.run(3 * SEC)
@@ -389,7 +389,7 @@ def test_a_start_gives_up_after_its_timeout_and_says_what_it_waited_for() -> Non
     assert text.startswith("gave up waiting: web.service waits for db.service")
 
 
-def test_a_promise_of_a_fuse_does_not_outlive_the_agent_that_made_it() -> None:
+def test_a_promise_of_a_watchdog_does_not_outlive_the_agent_that_made_it() -> None:
     world = cluster(on("db", "b"))
     world.run(3 * SEC)
     with_devices(world, "b", "works", "a")
@@ -400,14 +400,14 @@ def test_a_promise_of_a_fuse_does_not_outlive_the_agent_that_made_it() -> None:
     assert agent is not None
     world["a"].devices.clear()
     agent.step(DevicesLoaded(targets=()))
-    world.run_until(lambda: world["b"].services.show(FUSE).active == "active", "b lights its fuse")
+    world.run_until(lambda: world["b"].services.show(WATCHDOG).active == "active", "b lights its fuse")
     world["b"].stop_agent()  # the word on the fuse is said while that on the end is on its way
     world.run(10 * SEC)
     assert state_of(world, "b") is NodeState.UNMANAGED
     assert where(world, "db") == "b"
 
 
-def test_an_agent_that_reads_an_old_log_leaves_the_fuse_alone() -> None:
+def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
     world = cluster(on("db", "b"), nodes="ab")
     world.run(3 * SEC)
     with_devices(world, "b", "works", "a")
@@ -417,12 +417,12 @@ def test_an_agent_that_reads_an_old_log_leaves_the_fuse_alone() -> None:
     assert world["a"].agent is not None
     world["a"].devices.clear()
     world["a"].agent.step(DevicesLoaded(targets=()))
-    world.run_until(lambda: state(world).nodes[NodeName("b")].has_fuse, "b promises a fuse")
+    world.run_until(lambda: state(world).nodes[NodeName("b")].has_watchdog, "b promises a fuse")
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world["b"].kill_agent()
     world.run_until(lambda: world["b"].agent is not None, "its agent is back")
     agent = world["b"].agent
     assert agent is not None
-    premise(agent.node.desk.is_fenceable, "its log still names the device")
+    premise(agent.node.view.is_fenceable, "its log still names the device")
     world.run(SEC)
-    assert world["b"].services.show(FUSE).active == "active"
+    assert world["b"].services.show(WATCHDOG).active == "active"

@@ -59,8 +59,8 @@ def test_after_an_outage_of_the_network_the_last_to_be_back_has_a_while(late: st
     world.run(5 * SEC)
     world.network.heal_all()
     world.network.isolate(lambda name: name == late, tuple(world.machines))
-    others = [node_of(world, name).desk for name in world.machines if name != late]
-    world.run_until(lambda: all(desk.connected for desk in others), "the other two have met")
+    others = [node_of(world, name).view for name in world.machines if name != late]
+    world.run_until(lambda: all(view.connected for view in others), "the other two have met")
     world.run(2 * SEC if is_back else RESET_USEC + 5 * MSEC)
     verdicts = [text for machine in world.machines.values() for text in said(machine, MessageId.NODE_LOST)]
     assert bool(verdicts) is not is_back
@@ -73,7 +73,7 @@ def test_who_dies_just_after_an_outage_of_the_network_is_lost_as_soon_as_ever() 
     scatter(world)
     world.run(5 * SEC)
     world.network.heal_all()
-    desks = [node_of(world, name).desk for name in world.machines]
+    desks = [node_of(world, name).view for name in world.machines]
     world.run_until(lambda: all(len(one.connected) == 2 for one in desks) and bool(world.leader()), "healed")
     leader = world.leader()
     assert leader is not None
@@ -140,7 +140,9 @@ def isolate(world: World, node: str) -> None:
 
 
 @pytest.mark.parametrize("is_rebooted", [False, True])
-def test_what_waits_for_news_of_a_rival_starts_when_its_node_is_back(*, is_rebooted: bool) -> None:
+def test_what_waits_for_news_of_a_conflicting_unit_starts_when_its_node_is_back(
+    *, is_rebooted: bool
+) -> None:
     world = cluster(spec("db", nodes="b c"), spec("rival", nodes="b c", instances=None, conflicts="db"))
     world.run(3 * SEC)
     systemctl(world, "b", "start", "db")
@@ -194,9 +196,9 @@ def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
     leader = node_of(world, "a")
     world["b"].power_cut()
     world.run_until(lambda: bool(said(world["a"], MessageId.NODE_LOST)), "b is missed")
-    first = leader.ledger.last_index
+    first = leader.log_core.last_index
     for is_leading in (False, True):
-        leader.leader_changed(NodeName("a"), is_leading=is_leading, confirmed_at=leader.desk.now)
+        leader.leader_changed(NodeName("a"), is_leading=is_leading, confirmed_at=leader.view.now)
     world["a"].agent.step(ClientGone(client=0))  # type: ignore[union-attr]
     world.run(SEC)
     assert len(said(world["a"], MessageId.NODE_LOST)) == 2
@@ -207,10 +209,10 @@ def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
 def test_a_leader_does_not_give_way_to_who_misses_a_dead_node_a_heartbeat_later(seed: int) -> None:
     world = cluster(seed=seed)
     world.run(3 * SEC)
-    term = node_of(world, "a").ledger.term
+    term = node_of(world, "a").log_core.term
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run(2 * SEC)
-    assert node_of(world, "a").ledger.term == term
+    assert node_of(world, "a").log_core.term == term
 
 
 def giving_way(seed: int) -> int:
@@ -218,7 +220,7 @@ def giving_way(seed: int) -> int:
     world = cluster(seed=seed)
     world.run(3 * SEC)
     world.network.cut(NodeName("a"), NodeName("b"))
-    world.run_until(lambda: "b" not in node_of(world, "a").desk.connected, "b is silent")
+    world.run_until(lambda: "b" not in node_of(world, "a").view.connected, "b is silent")
     since = world.clock.now
     world.run_until(lambda: world.leader() is world["c"], "c leads")
     return world.clock.now - since
@@ -246,12 +248,12 @@ def test_a_leader_with_a_majority_knows_so_in_time_for_its_verdict(seed: int) ->
     world = cluster(seed=seed)
     world.run(3 * SEC + seed * 31 * MSEC)
     world["b"].power_cut()
-    world.run_until(lambda: "b" not in node_of(world, "a").desk.connected, "b is silent")
+    world.run_until(lambda: "b" not in node_of(world, "a").view.connected, "b is silent")
     world.run(SILENT_USEC + 10 * MSEC)
     assert len(said(world["a"], MessageId.NODE_LOST)) == 1
 
 
-def test_what_waits_for_news_of_a_rival_starts_on_an_administrator_s_word() -> None:
+def test_what_waits_for_news_of_a_conflicting_unit_starts_on_an_administrator_s_word() -> None:
     world = cluster(spec("db", nodes="b c"), spec("rival", nodes="b c", instances=None, conflicts="db"))
     world.run(3 * SEC)
     systemctl(world, "b", "start", "db")
@@ -274,6 +276,6 @@ def test_a_stop_counts_that_waits_for_a_new_agent_until_the_lease_is_over(msec: 
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world.run(msec * MSEC)
     assert systemctl(world, "b", "stop", "db").status == 0
-    assert said(world["b"], MessageId.WISH_LOCAL_ONLY)
+    assert said(world["b"], MessageId.REQUEST_LOCAL_ONLY)
     join_up(world)
     assert (where(world, "db"), world["b"].services.runs(u("db"))) == ("", 1)

@@ -26,7 +26,7 @@ def test_a_slow_network_stops_nothing() -> None:
 
 
 @pytest.mark.parametrize("delay", [1, 200])
-def test_the_fuse_never_outlasts_the_lease(delay: int) -> None:
+def test_the_watchdog_never_outlasts_the_lease(delay: int) -> None:
     world = running()
     world.network.delay_usec = delay * MSEC
     lease = node_of(world, "b").lease
@@ -34,7 +34,7 @@ def test_the_fuse_never_outlasts_the_lease(delay: int) -> None:
         world.run(10 * MSEC)
         age = lease.age_at(world["b"].clock.now)
         assert age is not None
-        assert 0 < world["b"].fuse_left <= lease.timing.lease - lease.timing.spare - age
+        assert 0 < world["b"].watchdog_left <= lease.timing.lease - lease.timing.spare - age
 
 
 @pytest.mark.parametrize("phase", range(0, 500, 100))

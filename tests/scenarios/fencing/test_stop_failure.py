@@ -7,9 +7,9 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import status
 from synod.engine.context.proposals import Proposals
-from synod.engine.dependencies.publisher import Exports
-from synod.engine.dependencies.restart_deps import Along
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.dependencies.publisher import Publisher
+from synod.engine.dependencies.restart_deps import RestartDependencies
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import RunJob
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import Drain, PauseAll, StartUnits, StopUnits
@@ -86,7 +86,7 @@ def test_its_node_is_reset(stuck: dict[str, int], home: str) -> None:
     assert "this node is reset (OnStopFailure=fence)" in alarms(world)[-1]
 
 
-def without_a_fuse() -> World:
+def without_a_watchdog() -> World:
     """The others have a fence device for the node that db runs on."""
     world = running(on("db", "b", "c", fences_when_stuck=True))
     for name in "ac":
@@ -95,12 +95,12 @@ def without_a_fuse() -> World:
         assert agent is not None
         agent.step(DevicesLoaded(targets=(NodeName("b"),)))
     world.run(2 * SEC)
-    assert not node_of(world, "a").state.nodes[NodeName("b")].has_fuse
+    assert not node_of(world, "a").state.nodes[NodeName("b")].has_watchdog
     return world
 
 
-def test_what_ends_before_the_fuse_burns_costs_no_reset() -> None:
-    world = without_a_fuse()
+def test_what_ends_before_the_watchdog_burns_costs_no_reset() -> None:
+    world = without_a_watchdog()
     behave(world, "synod-fuse", "b", is_skipped=True)
     behave(world, "db", "b", linger_usec=15 * SEC)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
@@ -111,8 +111,8 @@ def test_what_ends_before_the_fuse_burns_costs_no_reset() -> None:
     assert world["b"].boots == 1
 
 
-def test_with_a_fence_device_the_fuse_does_it_as_well() -> None:
-    world = without_a_fuse()
+def test_with_a_fence_device_the_watchdog_does_it_as_well() -> None:
+    world = without_a_watchdog()
     behave(world, "db", "b", linger_usec=3600 * SEC)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere", 20 * SEC)
@@ -322,20 +322,20 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
     world = cluster(on("db", "a"))
     systemctl(world, "a", "start", "db")
     node, db = node_of(world, "a"), u("db")
-    desk = node.desk
-    barriers = Barriers(desk, node.readiness, node.ledger)
-    along = Along(desk, node.readiness, barriers, Proposals(desk.me, "test", lambda *_: None))
-    exports = Exports(desk, node.readiness, barriers, along)
-    desk.note(LocalUnit(unit=hold_of(db)))
-    opened, starts = dict(desk.gates), []
+    view = node.view
+    barriers = StopBarriers(view, node.readiness, node.log_core)
+    along = RestartDependencies(view, node.readiness, barriers, Proposals(view.me, "test", lambda *_: None))
+    exports = Publisher(view, node.readiness, barriers, along)
+    view.note(LocalUnit(unit=hold_of(db)))
+    opened, starts = dict(view.gates), []
     for gates in (opened, opened, {}, opened):
-        desk.gates = gates
-        exports.look(db)
-        starts.append(sum(isinstance(effect, RunJob) for effect in desk.take()))
+        view.gates = gates
+        exports.reconcile(db)
+        starts.append(sum(isinstance(effect, RunJob) for effect in view.take()))
     assert starts == [1, 0, 0, 1]
 
 
-def test_a_dependant_whose_stop_was_cancelled_by_a_start_is_stopped_again() -> None:
+def test_a_dependent_whose_stop_was_cancelled_by_a_start_is_stopped_again() -> None:
     """Seed 59983: it ran on, and passed for one that goes down by a job of its own."""
     web = on("web", "a", requires="db", after="db", propagates_stop_to="db", instances=None)
     world = cluster(on("db", "a"), web)
@@ -359,7 +359,7 @@ def test_a_shutdown_does_not_wait_for_ever_for_a_later_unit_that_ran_on() -> Non
 
 
 def test_no_mirror_is_started_in_a_shutdown() -> None:
-    """PID 1 refused it, and was asked again at once, for as long as the dependant took to stop."""
+    """PID 1 refused it, and was asked again at once, for as long as the dependent took to stop."""
     world = cluster(on("db", "b"), on("web", "a", wants="db"))
     systemctl(world, "a", "start", "web")
     behave(world, "web", stop_usec=2 * SEC)

@@ -11,7 +11,7 @@ from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.fencing.takeover_time import BRISK_HEARING_USEC, COMMIT_USEC, HEARING_USEC, Bound, bounds
 from synod.engine.protocol.events import DevicesLoaded
 from synod.log.protocol.timing import Timing
-from synod.model.commands import Found, NodeState, ReportDevices, ReportSpecs, SetNode, SpecReport
+from synod.model.commands import InitCluster, NodeState, ReportDevices, ReportSpecs, SetNode, SpecReport
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.net.settings import CALM_HEARTBEAT_USEC, StreamSettings
@@ -26,13 +26,15 @@ TIMING, LEASE = Timing(), LeaseTiming()
 def state_of(*specs: UnitSpec) -> ClusterState:
     """Return a state with three nodes that have these units."""
     state = ClusterState()
-    commands = [Found(cluster="c", cluster_id="i", node=A, address="10.0.0.1", port=1, fingerprint="f")]
+    commands = [
+        InitCluster(cluster="c", cluster_id="i", node=A, address="10.0.0.1", port=1, fingerprint="f")
+    ]
     for index, command in enumerate(commands, 1):
         state.apply(command, index)
     for index, name in enumerate((A, B, C), 2):
         if name != A:
             state.nodes[name] = type(state.nodes[A])(name=name, address="10.0.0.2", port=1, fingerprint="g")
-        state.apply(SetNode(node=name, state=NodeState.ONLINE, boot="b", has_fuse=True), index)
+        state.apply(SetNode(node=name, state=NodeState.ONLINE, boot="b", has_watchdog=True), index)
         reports = tuple(SpecReport(unit=one.unit, spec=one) for one in specs)
         state.apply(ReportSpecs(node=name, reports=reports), index)
     return state
@@ -95,13 +97,13 @@ def test_each_fence_device_may_have_to_be_waited_for() -> None:
     state = state_of(UnitSpec(unit=ONE))
     state.apply(ReportDevices(node=A, targets=(B,)), 10)
     state.apply(ReportDevices(node=C, targets=(B,)), 11)
-    state.nodes[B].has_fuse = False
+    state.nodes[B].has_watchdog = False
     bound = bound_of(state, A, B, C)
     assert bound.slowest == B
     assert bound.worst is not None
     assert 2 * ANSWER_USEC < bound.worst < 2 * ANSWER_USEC + 2 * SEC
     # As long as it burns a fuse, that comes first.
-    state.nodes[B].has_fuse = True
+    state.nodes[B].has_watchdog = True
     assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * BRISK_HEARING_USEC + COMMIT_USEC
 
 
@@ -172,7 +174,7 @@ def test_no_simulated_failover_exceeds_its_bound(*, is_leading: bool, has_device
         world.run(Usec(seed * 137_000))
         node = world["c"].agent
         assert node is not None
-        (bound,) = bounds(node.node.state, TIMING, LEASE, node.node.ledger.voters)
+        (bound,) = bounds(node.node.state, TIMING, LEASE, node.node.log_core.voters)
         most = bound.worst_of_leader if is_leading else bound.worst
         assert most is not None
         took = failover(world, "b", "db")

@@ -103,7 +103,7 @@ def test_who_has_booted_alone_waits_and_says_for_whom(world: World) -> None:
 
 
 @pytest.mark.parametrize("verb", ["poweroff", "stop_agent"])
-def test_a_farewell_is_no_tie(world: World, verb: str) -> None:
+def test_a_departure_is_no_tie(world: World, verb: str) -> None:
     home = where(world, "db")
     machine = world[home]
     machine.shut_down(is_reboot=False) if verb == "poweroff" else machine.stop_agent()
@@ -122,7 +122,7 @@ def test_when_the_device_fails_what_runs_goes_on_and_an_administrator_decides() 
     world[other(home)].power_cut()
     world.run(30 * SEC)
     assert where(world, "db") == home
-    assert node_of(world, home).ledger.quorate is False
+    assert node_of(world, home).log_core.quorate is False
     assert any("confirm-off" in text for text in said(world[home], MessageId.FENCING_FAILED))
     assert synodctl(world, home, StartUnits(unit=u("db"), is_waiting=True)).status == ExitStatus.NOT_QUORATE
     assert synodctl(world, home, ConfirmOff(node=NodeName(other(home)))).status == 0
@@ -135,7 +135,7 @@ def test_a_paused_pair_fences_nobody_and_an_administrator_decides(world: World) 
     assert synodctl(world, "a", PauseAll(is_paused=True)).status == 0
     world[home].power_cut()
     world.run(30 * SEC)
-    assert node_of(world, other(home)).ledger.quorate is False
+    assert node_of(world, other(home)).log_core.quorate is False
     assert synodctl(world, other(home), ConfirmOff(node=NodeName(home))).status == 0
     assert where(world, "db") == ""
     assert synodctl(world, other(home), PauseAll(is_paused=False)).status == 0

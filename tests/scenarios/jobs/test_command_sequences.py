@@ -13,7 +13,7 @@ import pytest
 
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, synodctl, systemctl, u, where
 
@@ -58,14 +58,14 @@ class Model:
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.parametrize(("key", "everywhere"), PAIRS)
-def test_each_command_does_what_it_says_and_no_more(key: str, everywhere: str, seed: int) -> None:
-    keys = {name: {"instances": None if name == everywhere else 1, "failure_limit": 100} for name in HOMES}
+@pytest.mark.parametrize(("key", "per_node"), PAIRS)
+def test_each_command_does_what_it_says_and_no_more(key: str, per_node: str, seed: int) -> None:
+    keys = {name: {"instances": None if name == per_node else 1, "failure_limit": 100} for name in HOMES}
     world = cluster(on("db", "b", **keys["db"]), on("web", "c", after="db", **{key: "db"}, **keys["web"]))
-    model, dice, typed = Model(key), Dice(key, everywhere, seed), list[str]()
+    model, rng, typed = Model(key), Rng(key, per_node, seed), list[str]()
     for _ in range(16):
-        verb, name = COMMANDS[dice.below(len(COMMANDS))]
-        if verb == "crash" and (name == everywhere or not model.up[name]):
+        verb, name = COMMANDS[rng.below(len(COMMANDS))]
+        if verb == "crash" and (name == per_node or not model.up[name]):
             continue  # only what has a grant is recovered
         typed.append(f"{verb} {name}")
         if verb == "crash":

@@ -37,11 +37,11 @@ def test_a_start_of_which_pid_1_said_nothing_is_made_if_it_never_took_it(*, is_t
     # From here on its end is an end.
     world["a"].services.crash(u("db"))
     becomes(world, lambda: where(world, "db") == "a", "db is back")
-    assert row(world, "db").setbacks[world["a"].name].count == 1
+    assert row(world, "db").fail_counts[world["a"].name].count == 1
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_stop_of_which_pid_1_said_nothing_is_still_nobody_s_wish(seed: int) -> None:
+def test_a_stop_of_which_pid_1_said_nothing_is_still_nobody_s_request(seed: int) -> None:
     """The lease is back when the hold's question is understood."""
     world = cluster(on("db", "b"), seed=seed)
     world.run(3 * SEC)
@@ -55,7 +55,7 @@ def test_a_stop_of_which_pid_1_said_nothing_is_still_nobody_s_wish(seed: int) ->
     assert row(world, "db").desired is Desired.STARTED
 
 
-def test_a_wish_is_carried_out_on_every_node_however_late_its_pid_1_answers() -> None:
+def test_a_request_is_carried_out_on_every_node_however_late_its_pid_1_answers() -> None:
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)
     world["b"].reexecute(300 * MSEC)
@@ -109,7 +109,7 @@ def test_nothing_is_asked_again_and_again_while_pid_1_is_away(name: str, what: s
     becomes(world, lambda: where(world, name) == "", f"{name} is down")
 
 
-def test_the_fuse_is_not_asked_for_again_and_again_either() -> None:
+def test_the_watchdog_is_not_asked_for_again_and_again_either() -> None:
     world = cluster(on("db", "a"))
     start = world.systemctl("b", "start", u("db"))
     asked = run_until_asked(world, "verb='start', unit='synod-fuse.service'")

@@ -7,7 +7,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.cluster.departure import Farewell
+from synod.engine.cluster.departure import Departure
 from synod.engine.protocol.requests import MoveTo, StartUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import DRAIN
@@ -70,7 +70,7 @@ def test_a_later_start_counts(usec: int) -> None:
 def test_a_shutdown_that_ends_it_is_no_stop(monkeypatch: pytest.MonkeyPatch, usec: int) -> None:
     """The agent hears of the job before it hears of the shutdown."""
     world = in_a_restart(usec)
-    monkeypatch.setattr(Farewell, "shutdown_begun", lambda _: None)
+    monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
     world["c"].services.shut_down(lambda: None)
     world.run(SEC)
     assert row(world, "web").desired is Desired.STARTED
@@ -111,12 +111,12 @@ def test_a_word_that_comes_while_the_agent_finds_out_what_has_ended_it_brings_th
     world.systemctl("c", "restart", u("web"))
     world.run(500 * MSEC)
     world.systemctl("c", "stop", u("web"))
-    desk = node_of(world, "c").desk
-    world.run_until(lambda: desk.is_in_doubt(DRAIN), "the agent has heard of the job")
-    revision = desk.row(u("web")).revision
+    view = node_of(world, "c").view
+    world.run_until(lambda: view.is_in_doubt(DRAIN), "the agent has heard of the job")
+    revision = view.row(u("web")).revision
     world.synodctl("a", MoveTo(unit=u("web"), node=NodeName("c")))
-    world.run_until(lambda: desk.row(u("web")).revision > revision, "the word has come")
-    premise(desk.is_in_doubt(DRAIN) or desk.is_in_doubt(u("web")), "the log is faster than PID 1")
+    world.run_until(lambda: view.row(u("web")).revision > revision, "the word has come")
+    premise(view.is_in_doubt(DRAIN) or view.is_in_doubt(u("web")), "the log is faster than PID 1")
     world.run(4 * SEC)
     assert (where(world, "web"), row(world, "web").desired) == ("c", Desired.STARTED)
-    assert said(world["c"], MessageId.WISH_DROPPED, "web")
+    assert said(world["c"], MessageId.REQUEST_DROPPED, "web")

@@ -8,11 +8,11 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.context.view import Desk
-from synod.engine.dependencies.mirror_stops import Felling
-from synod.engine.jobs.stop import Initiative
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.mirror_stops import MirrorStops
+from synod.engine.jobs.stop import StopOrigin
 from synod.engine.protocol.events import JobDropped
-from synod.engine.protocol.requests import MoveTo, ReleaseHold, RestartUnits, StartUnits
+from synod.engine.protocol.requests import HoldRequest, MoveTo, RestartUnits, StartUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, bound_of, mirror_of
 from synod.sim.world import World
@@ -106,20 +106,20 @@ def test_a_restart_that_is_heard_of_when_the_lease_is_over_is_no_stop(key: str, 
 def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -> None:
     """The simulator's units have no keys in [Unit], and their files are never older than their specs."""
     stops = (u("other"),) if "earlier agent" in cause else ()
-    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False, stops=stops)
-    felling, desk.specs = Felling(desk), {u("web"): BOUND_WEB}
-    desk.now = Usec(10 * SEC + (MSEC if "later" in cause else -MSEC))
-    desk.note(replace(BOUND, active="inactive") if "bound target" in cause else BOUND)
-    desk.note(replace(PROVIDER, job="stop") if "its provider" in cause else PROVIDER)
+    view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False, stops=stops)
+    mirror_stops, view.specs = MirrorStops(view), {u("web"): BOUND_WEB}
+    view.now = Usec(10 * SEC + (MSEC if "later" in cause else -MSEC))
+    view.note(replace(BOUND, active="inactive") if "bound target" in cause else BOUND)
+    view.note(replace(PROVIDER, job="stop") if "its provider" in cause else PROVIDER)
     if "failed" in cause:
-        desk.note(replace(PROVIDER, active="failed"))
+        view.note(replace(PROVIDER, active="failed"))
     if cause.endswith(("of any unit", "of its provider")):
-        desk.stop(u("other" if "any" in cause else "db"))
+        view.stop(u("other" if "any" in cause else "db"))
     if cause.endswith(("of a mirror", "of its bound target")):
-        felling.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit)
-    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(10 * SEC))
-    assert Initiative(desk, felling).is_first(question) is is_first
-    assert not Initiative(desk, felling).is_first(replace(question, since=None))
+        mirror_stops.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit)
+    question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC))
+    assert StopOrigin(view, mirror_stops).is_first(question) is is_first
+    assert not StopOrigin(view, mirror_stops).is_first(replace(question, since=None))
 
 
 @pytest.mark.parametrize("second", [bound_of, mirror_of])
@@ -128,28 +128,30 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
     second: Callable[[UnitName], UnitName], is_over: bool
 ) -> None:
     """A provider is seen to be down, and its barrier comes; the hold began to stop in between."""
-    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    felling, desk.specs, desk.now = Felling(desk), {u("web"): BOUND_WEB}, Usec(10 * SEC)
-    desk.note(BOUND)
-    job = felling.stop(u("db"), BOUND.unit)
-    desk.now = Usec(desk.now + 4 * MSEC)
+    view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(10 * SEC)
+    view.note(BOUND)
+    job = mirror_stops.stop(u("db"), BOUND.unit)
+    view.now = Usec(view.now + 4 * MSEC)
     if is_over:
-        desk.note(replace(BOUND, active="inactive"))
-        felling.job_done(job)
-    felling.stop(u("db"), second(u("db")))
-    desk.stop(u("web"))
-    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
-    assert not Initiative(desk, felling).is_first(question)
+        view.note(replace(BOUND, active="inactive"))
+        mirror_stops.job_done(job)
+    mirror_stops.stop(u("db"), second(u("db")))
+    view.stop(u("web"))
+    question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
+    assert not StopOrigin(view, mirror_stops).is_first(question)
 
 
 def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
-    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    felling, desk.specs, desk.now = Felling(desk), {u("web"): BOUND_WEB}, Usec(SEC)
-    felling.job_done(felling.stop(u("db"), BOUND.unit))
-    desk.note(BOUND)
-    desk.now = Usec(10 * SEC)
-    felling.stop(u("db"), BOUND.unit)
-    assert Initiative(desk, felling).is_first(ReleaseHold(unit=u("web"), job="stop", since=Usec(9 * SEC)))
+    view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(SEC)
+    mirror_stops.job_done(mirror_stops.stop(u("db"), BOUND.unit))
+    view.note(BOUND)
+    view.now = Usec(10 * SEC)
+    mirror_stops.stop(u("db"), BOUND.unit)
+    assert StopOrigin(view, mirror_stops).is_first(
+        HoldRequest(unit=u("web"), job="stop", since=Usec(9 * SEC))
+    )
 
 
 @pytest.mark.parametrize(("has_given_way", "word"), [(True, Desired.STARTED), (False, Desired.STOPPED)])
@@ -161,9 +163,9 @@ def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way(has_given_way: b
     world = running("requires", "b")
     agent = world["c"].agent
     assert agent is not None
-    question = ReleaseHold(unit=u("web"), job="stop", since=Usec(agent.node.desk.now - MSEC))
+    question = HoldRequest(unit=u("web"), job="stop", since=Usec(agent.node.view.now - MSEC))
     world.grants.words.stopped[u("web")] = None  # the checker has seen no command
-    agent.node.desk.stop(u("web"))
+    agent.node.view.stop(u("web"))
     if has_given_way:
         agent.step(JobDropped(unit=u("web"), is_late=False))
     agent.ask(question, lambda status, text: None)

@@ -7,11 +7,11 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.stop_barrier import NOBODY
 from synod.engine.jobs.cancel import STAY_USEC
-from synod.engine.jobs.stale_awaits import Leftovers
-from synod.engine.protocol.requests import Drain, Place, StopUnits
+from synod.engine.jobs.stale_awaits import StaleAwaits
+from synod.engine.protocol.requests import Drain, GateRequest, StopUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, mirror_of
 from synod.sim.machine.unit_files import GRANT
@@ -80,7 +80,7 @@ def test_a_gate_that_asks_after_its_start_has_failed_says_why() -> None:
     world, answers = cluster(on("web", "b", requires="ghost", after="ghost")), list[tuple[int, str]]()
     agent = world["c"].agent
     assert agent is not None
-    agent.ask(Place(unit=u("web"), job=""), lambda status, text: answers.append((status, text)))
+    agent.ask(GateRequest(unit=u("web"), job=""), lambda status, text: answers.append((status, text)))
     world.run(10 * MSEC)
     reason = "no node of the cluster has an annotated unit 'ghost.service'"
     assert reason in said(world["c"], MessageId.UNIT_REFUSED, "web")[0]
@@ -117,7 +117,7 @@ def test_a_gate_closes_over_a_start_of_which_nothing_is_known_yet() -> None:
     world.run(50 * MSEC)
     agent = world["b"].agent
     assert agent is not None
-    assert agent.node.desk.seen(u("web")).is_gone
+    assert agent.node.view.seen(u("web")).is_gone
     assert GRANT + u("web") not in world["b"].run
 
 
@@ -135,7 +135,7 @@ def test_a_stop_that_an_earlier_agent_began_is_nobody_s(delay: int) -> None:
     world.run(2 * SEC)
     assert row(world, "web").desired is Desired.STARTED
     assert row(world, "web").failure is None
-    assert not row(world, "web").setbacks
+    assert not row(world, "web").fail_counts
     systemctl(world, "c", "start", "db")
     becomes(world, lambda: where(world, "web") == "b", "web is back with db")
 
@@ -166,7 +166,7 @@ def test_a_gate_that_waits_says_why_the_await_beside_it_was_refused() -> None:
 
 
 @pytest.mark.parametrize("verb", ["stop", "restart"])
-def test_a_provider_cut_off_from_the_log_waits_for_dependants_it_has_not_heard_of(verb: str) -> None:
+def test_a_provider_cut_off_from_the_log_waits_for_dependents_it_has_not_heard_of(verb: str) -> None:
     """Until its lease runs out, and with it the word that nobody takes over."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
@@ -290,21 +290,21 @@ def test_an_await_that_asks_after_a_move_is_over_does_not_start_what_was_stopped
 
 
 @pytest.mark.parametrize("start_usec", [0, 50 * MSEC])
-def test_the_next_await_after_a_move_is_a_wish_again(start_usec: int) -> None:
+def test_the_next_await_after_a_move_is_a_request_again(start_usec: int) -> None:
     world = stopped_provider(start_usec)
     assert systemctl(world, "c", "start", "user").status == 0
     assert (where(world, "db"), where(world, "user")) == ("a", "c")
 
 
 def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> None:
-    desk = Desk(me=NodeName("a"), boot="1", agent=1, is_booting=False)
-    desk.specs = {WEB.unit: spec("web", wants="db")}
-    leftovers = Leftovers(desk, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
+    view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
+    view.specs = {WEB.unit: spec("web", wants="db")}
+    leftovers = StaleAwaits(view, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
     leftovers.start_ended(WEB.unit)
-    leftovers.look(DB.unit)
-    desk.note(LocalUnit(unit=mirror_of(DB.unit), job="start"))
-    desk.looked(1)
-    leftovers.look(DB.unit)
+    leftovers.reconcile(DB.unit)
+    view.note(LocalUnit(unit=mirror_of(DB.unit), job="start"))
+    view.looked(1)
+    leftovers.reconcile(DB.unit)
     assert [leftovers.take(DB.unit), leftovers.take(DB.unit)] == [True, False]
 
 
@@ -313,7 +313,7 @@ def test_two_barriers_of_units_without_a_hold_may_end_with_one_piece_of_news() -
     world = cluster(on("db", "a"), on("disk", "a"), on("web", "a", requires="db disk", after="db disk"))
     systemctl(world, "a", "start", "web")
     behave(world, "web", linger_usec=3 * SEC)
-    barriers = node_of(world, "a")._parts.barriers
+    barriers = node_of(world, "a")._components.barriers
     for name in ("db", "disk"):
         barriers.raise_(u(name), NOBODY)
     world.run(5 * SEC)

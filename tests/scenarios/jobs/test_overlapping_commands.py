@@ -29,10 +29,10 @@ PAIRS: Final = [
 ]  # fmt: skip
 
 
-def slow_pair(everywhere: str = "", *, is_up: bool = True, spare: str = "b") -> World:
-    """Return a cluster in which web requires db; ``everywhere`` names the one that has Instances=all."""
+def slow_pair(per_node: str = "", *, is_up: bool = True, spare: str = "b") -> World:
+    """Return a cluster in which web requires db; ``per_node`` names the one that has Instances=all."""
     specs = on("db", *dict.fromkeys(("b", spare)), prefer="b:100"), on("web", "c", requires="db", after="db")
-    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     world.run(SEC)
     if is_up:
         systemctl(world, "c", "start", "web")
@@ -50,12 +50,12 @@ def say(world: World, command: str) -> Call:
     return world.synodctl("a", request(unit=u(name), is_waiting=False))
 
 
-@pytest.mark.parametrize("everywhere", ["", *HOMES])
+@pytest.mark.parametrize("per_node", ["", *HOMES])
 @pytest.mark.parametrize("later_usec", MOMENTS)
-def test_the_later_word_counts(everywhere: str, later_usec: int) -> None:
+def test_the_later_word_counts(per_node: str, later_usec: int) -> None:
     wrong = []
     for first, second in PAIRS:
-        world = slow_pair(everywhere, is_up=not first.startswith(AT_REST))
+        world = slow_pair(per_node, is_up=not first.startswith(AT_REST))
         say(world, first)
         world.run(later_usec)
         call = say(world, second)
@@ -66,7 +66,7 @@ def test_the_later_word_counts(everywhere: str, later_usec: int) -> None:
     assert not wrong
 
 
-@pytest.mark.parametrize("everywhere", ["", "db"])
+@pytest.mark.parametrize("per_node", ["", "db"])
 @pytest.mark.parametrize(
     ("first", "second", "place"),
     [
@@ -75,8 +75,8 @@ def test_the_later_word_counts(everywhere: str, later_usec: int) -> None:
         ("systemctl restart db", "synodctl stop db", ""),
     ],
 )
-def test_also_when_an_agent_dies_in_between(everywhere: str, first: str, second: str, place: str) -> None:
-    world = slow_pair(everywhere)
+def test_also_when_an_agent_dies_in_between(per_node: str, first: str, second: str, place: str) -> None:
+    world = slow_pair(per_node)
     say(world, first)
     world.run(100 * MSEC)
     world["b"].kill_agent()
@@ -129,7 +129,7 @@ def test_a_restart_after_a_stop_is_not_overtaken_by_what_is_old_news_to_a_new_ag
     assert (restart.status, where(world, "db")) == (0, "b")
 
 
-def test_a_second_stop_is_a_wish_like_the_first() -> None:
+def test_a_second_stop_is_a_request_like_the_first() -> None:
     world = slow_pair()
     for verb in ("stop", "start"):
         systemctl(world, "b", verb, "db")
@@ -181,9 +181,9 @@ def test_a_start_right_after_its_provider_has_stopped_can_be_stopped(stopped: st
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "b", "")
 
 
-def wanting_pair(everywhere: str) -> World:
+def wanting_pair(per_node: str) -> World:
     specs = on("db", "b"), on("web", "c", wants="db", after="db")
-    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     systemctl(world, "c", "start", "web")
     world.run(SEC)
     behave(world, "web", stop_usec=SLOW_USEC)
@@ -191,13 +191,13 @@ def wanting_pair(everywhere: str) -> World:
     return world
 
 
-@pytest.mark.parametrize("everywhere", ["", *HOMES])
+@pytest.mark.parametrize("per_node", ["", *HOMES])
 @pytest.mark.parametrize("stop", ["systemctl stop db", "synodctl stop db"])
 @pytest.mark.parametrize(("is_stop_later", "place"), [(True, ""), (False, "b")])
 def test_a_restart_pulls_in_what_it_wants_when_it_is_typed(
-    everywhere: str, stop: str, is_stop_later: bool, place: str
+    per_node: str, stop: str, is_stop_later: bool, place: str
 ) -> None:
-    world, calls = wanting_pair(everywhere), []
+    world, calls = wanting_pair(per_node), []
     for command in ("systemctl restart web", stop)[:: 1 if is_stop_later else -1]:
         calls.append(say(world, command))
         world.run(SLOW_USEC // 2)
@@ -222,7 +222,7 @@ def test_a_turn_that_is_being_given_back_lets_nothing_start() -> None:
     world.systemctl("c", "start", u("web"))
     world.run(SLOW_USEC // 2)
     node = node_of(world, "c")
-    turns, grant = node._parts.keeper._turns, node.desk.grant(u("web"))
+    turns, grant = node._components.exclusive._start_locks, node.view.grant(u("web"))
     assert grant is not None
     assert turns.is_free(u("web"), grant)
     turns.end(u("web"), grant)
@@ -280,7 +280,7 @@ def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
     entries = len(world.log.committed)
     world.run(SEC)
     assert len(world.log.committed) == entries
-    assert u("web") in node_of(world, "c").desk.gates
+    assert u("web") in node_of(world, "c").view.gates
 
 
 def test_a_restart_of_what_is_starting_behind_a_gate_that_has_closed_is_no_end() -> None:

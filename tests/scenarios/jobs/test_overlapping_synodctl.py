@@ -15,7 +15,7 @@ PACES: Final = [(0, ""), (4 * MSEC, ""), (15 * MSEC, ""), (0, "c"), (60 * MSEC, 
 AT_ANY_PACE: Final = pytest.mark.parametrize("pace", PACES, ids=str)
 
 
-def everywhere(name: str, *nodes: str, **keys: object) -> UnitSpec:
+def per_node(name: str, *nodes: str, **keys: object) -> UnitSpec:
     return on(name, *nodes, instances=None, **keys)
 
 
@@ -34,7 +34,7 @@ def say(world: World, words: str, pace: tuple[int, str] = (SEC, "")) -> tuple[st
 
 @AT_ANY_PACE
 def test_an_instance_comes_back_whose_stop_has_not_shown_yet(pace: tuple[int, str]) -> None:
-    world = cluster(everywhere("web", "b", "c"))
+    world = cluster(per_node("web", "b", "c"))
     say(world, "start web")
     assert say(world, "stop web, start web", pace) == ("", "bc")
 
@@ -42,28 +42,28 @@ def test_an_instance_comes_back_whose_stop_has_not_shown_yet(pace: tuple[int, st
 @AT_ANY_PACE
 @pytest.mark.parametrize("key", ["requires", "binds_to", "wants"])
 def test_a_start_pulls_in_instances_that_have_yet_to_stop(key: str, pace: tuple[int, str]) -> None:
-    world = cluster(everywhere("db", "b", "c"), on("web", "b", after="db", **{key: "db"}))
+    world = cluster(per_node("db", "b", "c"), on("web", "b", after="db", **{key: "db"}))
     say(world, "start web")
     assert say(world, "stop db, start web", pace) == ("bc", "b")
 
 
 @AT_ANY_PACE
 def test_a_part_that_is_started_during_the_stop_of_the_whole_runs(pace: tuple[int, str]) -> None:
-    world = cluster(everywhere("db", "b", "c"), on("web", "b", part_of="db", after="db"))
+    world = cluster(per_node("db", "b", "c"), on("web", "b", part_of="db", after="db"))
     say(world, "start db, start web")
     assert say(world, "stop db, start web", pace) == ("", "b")
 
 
 @AT_ANY_PACE
 def test_a_part_is_stopped_whose_start_has_not_shown_yet(pace: tuple[int, str]) -> None:
-    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    world = cluster(on("db", "b"), per_node("web", "c", part_of="db", after="db"))
     world.run(SEC)
     assert say(world, "start web, stop db", pace) == ("", "")
     assert say(world, "start db") == ("b", "c")
 
 
 def test_a_part_is_not_started_by_an_agent_that_has_missed_both_words() -> None:
-    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    world = cluster(on("db", "b"), per_node("web", "c", part_of="db", after="db"))
     world.run(3 * SEC)
     world["c"].kill_agent()
     assert say(world, "start web, stop db", (0, "")) == ("", "")
@@ -72,7 +72,7 @@ def test_a_part_is_not_started_by_an_agent_that_has_missed_both_words() -> None:
 
 
 def test_a_later_stop_by_systemctl_holds_a_part_again() -> None:
-    world = cluster(everywhere("db", "c"), on("web", "b", part_of="db", after="db"))
+    world = cluster(per_node("db", "c"), on("web", "b", part_of="db", after="db"))
     assert say(world, "start db, stop db, start db, start web") == ("c", "b")
     systemctl(world, "c", "stop", "db")
     world.run(2 * SEC)
@@ -81,20 +81,20 @@ def test_a_later_stop_by_systemctl_holds_a_part_again() -> None:
 
 @pytest.mark.parametrize("pause", range(0, 200 * MSEC, 20 * MSEC))
 def test_a_part_stays_down_though_the_log_hears_late_that_the_whole_was_up(pause: int) -> None:
-    world = cluster(everywhere("db", "b", "c"), everywhere("web", "c", part_of="db", after="db"))
+    world = cluster(per_node("db", "b", "c"), per_node("web", "c", part_of="db", after="db"))
     say(world, "start web")
     assert say(world, "start db, stop db", (pause, "")) == ("", "")
 
 
 def test_a_part_that_runs_is_stopped_by_an_agent_that_has_missed_the_word() -> None:
-    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    world = cluster(on("db", "b"), per_node("web", "c", part_of="db", after="db"))
     say(world, "start web")
     world["c"].kill_agent()
     assert say(world, "stop db") == ("", "")
 
 
 def test_a_part_that_was_started_by_hand_without_an_agent_runs_on() -> None:
-    world = cluster(on("db", "b"), everywhere("web", "c", part_of="db", after="db"))
+    world = cluster(on("db", "b"), per_node("web", "c", part_of="db", after="db"))
     say(world, "stop db")
     world["c"].kill_agent()
     assert systemctl(world, "c", "start", "web").status == 0
@@ -104,7 +104,7 @@ def test_a_part_that_was_started_by_hand_without_an_agent_runs_on() -> None:
 
 @AT_ANY_PACE
 def test_a_start_that_is_shut_out_before_it_has_shown_is_made_later(pace: tuple[int, str]) -> None:
-    world = cluster(everywhere("db", "b", "c"), everywhere("web", "b", "c", wants="db", after="db"))
+    world = cluster(per_node("db", "b", "c"), per_node("web", "b", "c", wants="db", after="db"))
     say(world, "start db")
     assert say(world, "stop db, start web", pace) == ("bc", "bc")
 
@@ -112,7 +112,7 @@ def test_a_start_that_is_shut_out_before_it_has_shown_is_made_later(pace: tuple[
 @pytest.mark.parametrize("pause", [0, 3 * MSEC, 6 * MSEC, 50 * MSEC])
 def test_so_is_one_that_waits_in_pid_1_while_its_gate_is_closed_and_opened(pause: int) -> None:
     """After= holds among the jobs of one node by itself; the next one begins before the agent has heard."""
-    world = cluster(on("db", "c"), everywhere("web", "c", requires="db", after="db"))
+    world = cluster(on("db", "c"), per_node("web", "c", requires="db", after="db"))
     behave(world, "db", is_brief=True, start_usec=300 * MSEC)
     say(world, "start web")
     say(world, "stop web")
@@ -126,7 +126,7 @@ def test_so_is_one_that_waits_in_pid_1_while_its_gate_is_closed_and_opened(pause
 @pytest.mark.parametrize("pause", [0, 10 * MSEC, 50 * MSEC])
 @pytest.mark.parametrize("verb", ["start", "restart"])
 def test_a_part_stays_down_with_an_instance_that_has_only_just_come_up(verb: str, pause: int) -> None:
-    world = cluster(everywhere("db", "b"), on("web", "c", part_of="db", after="db"))
+    world = cluster(per_node("db", "b"), on("web", "c", part_of="db", after="db"))
     say(world, "start web" if verb == "start" else "start db, start web")
     behave(world, "db", start_usec=SEC)
     systemctl(world, "b", verb, "db")
@@ -138,7 +138,7 @@ def test_a_part_stays_down_with_an_instance_that_has_only_just_come_up(verb: str
 
 @pytest.mark.parametrize("pause", range(0, 200 * MSEC, 20 * MSEC))
 def test_a_part_is_started_while_the_whole_comes_up_only_to_be_stopped(pause: int) -> None:
-    world = cluster(everywhere("db", "c"), on("web", "c", part_of="db", after="db"))
+    world = cluster(per_node("db", "c"), on("web", "c", part_of="db", after="db"))
     say(world, "start web")
     behave(world, "db", start_usec=100 * MSEC, stop_usec=SEC // 2)
     behave(world, "web", stop_usec=300 * MSEC)
@@ -148,7 +148,7 @@ def test_a_part_is_started_while_the_whole_comes_up_only_to_be_stopped(pause: in
 @pytest.mark.parametrize("seed", range(40))
 def test_a_start_that_the_stop_of_its_provider_has_cancelled_is_made_later(seed: int) -> None:
     """The provider's target is stopped before its barrier has come."""
-    web = everywhere("web", "b", "c", requires="db", after="db")
-    world = cluster(on("db", "c"), web, everywhere("top", "b", "c", wants="db", after="db"), seed=seed)
+    web = per_node("web", "b", "c", requires="db", after="db")
+    world = cluster(on("db", "c"), web, per_node("top", "b", "c", wants="db", after="db"), seed=seed)
     say(world, "start top")
     assert say(world, "start web, stop db, start top", (0, "c")) == ("c", "bc")

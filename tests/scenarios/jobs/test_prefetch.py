@@ -64,7 +64,7 @@ def test_what_was_planned_for_a_queued_gate_is_planned_again_after_news() -> Non
     assert (where(world, "db"), row(world, "db").grants[0].epoch) == ("c", row(world, "db").revision)
 
 
-def test_what_was_planned_for_one_unit_is_no_wish_for_another() -> None:
+def test_what_was_planned_for_one_unit_is_no_request_for_another() -> None:
     world = pair("a")
     queue_gate(world, "b", "web")
     assert synodctl(world, "b", StartUnits(unit=u("db"), is_waiting=True)).status == 0
@@ -91,7 +91,7 @@ def test_of_many_gates_in_one_transaction_one_is_planned() -> None:
     assert counts["start_with_grants"] <= 2
 
 
-def test_the_fuse_of_a_first_start_is_no_reason_to_look_at_all_units() -> None:
+def test_the_watchdog_of_a_first_start_is_no_reason_to_look_at_all_units() -> None:
     def looks(others: int) -> int:
         world = cluster(on("web", "b"), *(spec(f"unit{number}") for number in range(others)))
         world.run(3 * SEC)

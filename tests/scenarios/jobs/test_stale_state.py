@@ -18,10 +18,10 @@ PAUSES: Final = (100 * MSEC, 3 * SEC)
 """Before a node misses the others, and after."""
 
 
-def pair(home: str = "b", everywhere: str = "") -> World:
-    """Return a cluster in which web requires db on a; ``everywhere`` names one with Instances=all."""
+def pair(home: str = "b", per_node: str = "") -> World:
+    """Return a cluster in which web requires db on a; ``per_node`` names one with Instances=all."""
     specs = on("db", "a"), on("web", home, requires="db", after="db")
-    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     world.run(3 * SEC)  # until there are three voters
     assert world.leader() is world["a"]
     return world
@@ -76,11 +76,11 @@ def check_start_after_a_missed_stop(world: World, pause: int) -> None:
 
 @pytest.mark.parametrize("pause", PAUSES)
 def test_an_instance_starts_a_provider_whose_stop_its_node_has_missed(pause: int) -> None:
-    check_start_after_a_missed_stop(pair("c", everywhere="web"), pause)
+    check_start_after_a_missed_stop(pair("c", per_node="web"), pause)
 
 
 @pytest.mark.parametrize("pause", PAUSES)
-def test_an_instance_does_so_beside_its_wish_for_another_provider(pause: int) -> None:
+def test_an_instance_does_so_beside_its_request_for_another_provider(pause: int) -> None:
     web = on("web", "c", requires="db cache", after="db cache", instances=None)
     world = cluster(on("db", "a"), on("cache", "b"), web)
     world.run(3 * SEC)
@@ -175,10 +175,10 @@ def test_synodctl_does_not_say_that_a_start_counts_which_the_log_has_not_heard_o
     assert world.wait(start_on_c(world, "synodctl")).status == ExitStatus.TIMEOUT
 
 
-@pytest.mark.parametrize("everywhere", ["", "web", "db"])
+@pytest.mark.parametrize("per_node", ["", "web", "db"])
 @pytest.mark.parametrize("is_provided", [False, True])
-def test_an_ordinary_start_costs_no_empty_entry(everywhere: str, *, is_provided: bool) -> None:
-    world = pair(everywhere=everywhere)
+def test_an_ordinary_start_costs_no_empty_entry(per_node: str, *, is_provided: bool) -> None:
+    world = pair(per_node=per_node)
     if is_provided:
         systemctl(world, "a", "start", "db")
     assert systemctl(world, "b", "start", "web").status == 0

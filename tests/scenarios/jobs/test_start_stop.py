@@ -112,7 +112,7 @@ def test_a_start_of_a_unit_that_fails_itself() -> None:
     assert where(world, "db") == "a"
 
 
-def test_a_stop_stops_the_dependant_on_the_other_node_first() -> None:
+def test_a_stop_stops_the_dependent_on_the_other_node_first() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     behave(world, "web", stop_usec=700 * MSEC)
@@ -124,7 +124,7 @@ def test_a_stop_stops_the_dependant_on_the_other_node_first() -> None:
     assert row(world, "db").desired is Desired.STOPPED
 
 
-def test_a_stop_that_follows_from_a_dependency_is_no_wish() -> None:
+def test_a_stop_that_follows_from_a_dependency_is_no_request() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     systemctl(world, "a", "stop", "db")
@@ -133,7 +133,7 @@ def test_a_stop_that_follows_from_a_dependency_is_no_wish() -> None:
     becomes(world, lambda: where(world, "web") == "b", "web is back")
 
 
-def test_a_stop_where_the_unit_runs_is_a_wish() -> None:
+def test_a_stop_where_the_unit_runs_is_a_request() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     assert systemctl(world, "b", "stop", "web").status == 0
@@ -142,7 +142,7 @@ def test_a_stop_where_the_unit_runs_is_a_wish() -> None:
     assert (where(world, "db"), where(world, "web")) == ("a", "")
 
 
-def test_a_stop_elsewhere_is_no_wish() -> None:
+def test_a_stop_elsewhere_is_no_request() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     world.run(SEC)
@@ -153,7 +153,7 @@ def test_a_stop_elsewhere_is_no_wish() -> None:
     assert row(world, "web").desired is Desired.STARTED
 
 
-def test_a_restart_of_the_provider_restarts_the_dependant_around_it() -> None:
+def test_a_restart_of_the_provider_restarts_the_dependent_around_it() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     order = Order(world)
@@ -164,7 +164,7 @@ def test_a_restart_of_the_provider_restarts_the_dependant_around_it() -> None:
     assert row(world, "db").desired is Desired.STARTED
 
 
-def test_a_restart_of_the_dependant_leaves_the_provider_alone() -> None:
+def test_a_restart_of_the_dependent_leaves_the_provider_alone() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     order = Order(world)
@@ -298,7 +298,7 @@ def test_a_unit_without_a_node_that_may_run_it() -> None:
     assert any("not in Nodes=nowhere" in text for text in gate_text(world["a"], "db"))
 
 
-def test_a_stop_while_the_dependant_is_still_waiting_cancels_its_start() -> None:
+def test_a_stop_while_the_dependent_is_still_waiting_cancels_its_start() -> None:
     world = web_on_b_and_db_on_a()
     behave(world, "db", start_usec=3 * SEC)
     start = world.systemctl("b", "start", u("web"))
@@ -331,7 +331,7 @@ def test_a_masked_process_keeps_the_grant_until_it_is_gone() -> None:
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs again")
 
 
-def test_a_dependant_s_journal_names_the_reason() -> None:
+def test_a_dependent_s_journal_names_the_reason() -> None:
     world = cluster(DB, WEB, spec("app", requires="web", after="web"))
     behave(world, "db", failures=100)
     assert systemctl(world, "a", "start", "app").status == 1

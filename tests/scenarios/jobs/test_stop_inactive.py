@@ -4,12 +4,12 @@
 import pytest
 
 from synod.base.messages import MessageId
-from synod.engine.cluster.departure import Farewell
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.cluster.departure import Departure
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.jobs.stop_inactive import WAIT_USEC
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import due_of
+from synod.model.unit_state import pending_of
 from synod.sim.world import World
 from tests.scenarios.helpers import (
     MSEC,
@@ -39,7 +39,7 @@ def waiting(instances: int | None, key: str = "requires") -> World:
 
 
 def is_listening(world: World) -> bool:
-    return world["c"].services.show(due_of(u("web"))).is_up
+    return world["c"].services.show(pending_of(u("web"))).is_up
 
 
 def after_db_is_back(world: World) -> str:
@@ -107,7 +107,7 @@ def test_a_new_agent_does_not_take_the_target_for_a_unit_that_it_holds(instances
     world.run(3 * SEC)
     synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
     world.run(3 * SEC)
-    assert not world["c"].services.show(FUSE).is_up
+    assert not world["c"].services.show(WATCHDOG).is_up
 
 
 @BOTH
@@ -119,7 +119,7 @@ def test_it_does_not_undo_a_later_start_elsewhere(instances: int) -> None:
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
     resume(world)
     assert after_db_is_back(world) == "c"
-    assert len(said(world["c"], MessageId.WISH_DROPPED)) == (instances == 1)
+    assert len(said(world["c"], MessageId.REQUEST_DROPPED)) == (instances == 1)
 
 
 @BOTH
@@ -140,7 +140,7 @@ def test_a_start_that_does_not_wait_for_long_costs_no_target() -> None:
     behave(world, "db", start_usec=WAIT_USEC // 2)
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
     world.run(2 * SEC)
-    assert due_of(u("web")) not in world["c"].services.loaded()
+    assert pending_of(u("web")) not in world["c"].services.loaded()
 
 
 def test_nor_does_one_of_which_the_manager_tells_late() -> None:
@@ -153,14 +153,14 @@ def test_nor_does_one_of_which_the_manager_tells_late() -> None:
     world["c"].news_usec = 2 * SEC
     world.run(5 * SEC)
     assert where(world, "web") == "c"
-    assert due_of(u("web")) not in world["c"].services.loaded()
+    assert pending_of(u("web")) not in world["c"].services.loaded()
 
 
 def test_nothing_is_due_where_it_may_not_run() -> None:
     world = cluster(on("web", "c", instances=None))
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
     world.run(3 * SEC)
-    assert due_of(u("web")) not in world["a"].services.loaded()
+    assert pending_of(u("web")) not in world["a"].services.loaded()
 
 
 def test_a_node_that_has_lost_the_unit_has_no_say() -> None:
@@ -215,7 +215,7 @@ def test_it_does_not_run_for_a_moment_when_its_provider_is_up_right_after() -> N
     world.run(SEC)
     world["c"].news_usec = SEC
     systemctl(world, "c", "stop", "web")
-    world.run_until(lambda: node_of(world, "c").desk.is_in_doubt(u("web")), "the stop is heard of")
+    world.run_until(lambda: node_of(world, "c").view.is_in_doubt(u("web")), "the stop is heard of")
     assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == ("", 1)
 
 
@@ -266,7 +266,7 @@ def test_a_stop_counts_that_cancels_a_start(instances: int, usec: int, key: str)
     world.run(usec)
     systemctl(world, "c", "stop", "web")
     assert (start.status, after_db_is_back(world), world["c"].services.runs(u("web"))) == (1, "", 1)
-    assert not said(world["c"], MessageId.WISH_DROPPED)
+    assert not said(world["c"], MessageId.REQUEST_DROPPED)
 
 
 def at_the_gate(instances: int | None, *others: UnitSpec, **keys: object) -> World:
@@ -296,7 +296,7 @@ def test_the_end_of_a_second_provider_is_no_stop(instances: int, kill_msec: int 
 
 @pytest.mark.parametrize(("verb", "place"), [("stop", ""), ("cancel", "c")])
 @BOTH
-def test_the_end_of_a_start_that_had_nothing_to_wish_for(instances: int, verb: str, place: str) -> None:
+def test_the_end_of_a_start_that_had_nothing_to_request_for(instances: int, verb: str, place: str) -> None:
     world = at_the_gate(instances)
     systemctl(world, "c", verb, "web")
     assert after_db_is_back(world) == place
@@ -322,13 +322,13 @@ def test_nor_is_the_cluster_s_own_stop_of_a_start(instances: int) -> None:
 def test_nor_is_a_shutdown_that_cancels_it(monkeypatch: pytest.MonkeyPatch) -> None:
     """The agent hears of the job before it hears of the shutdown."""
     world = at_the_gate(1)
-    monkeypatch.setattr(Farewell, "shutdown_begun", lambda _: None)
+    monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
     world["c"].services.shut_down(lambda: None)
     world.run(3 * SEC)
     assert row(world, "web").is_wanted
 
 
-def test_a_wish_that_waits_for_the_log_brings_no_flood_of_jobs() -> None:
+def test_a_request_that_waits_for_the_log_brings_no_flood_of_jobs() -> None:
     world = waiting(1)
     assert is_listening(world)
     lines: list[str] = []

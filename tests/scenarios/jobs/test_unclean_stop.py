@@ -55,14 +55,14 @@ def test_a_stop_of_a_start_that_the_cluster_has_made_is_not_undone(cause: str, i
 
 
 @ENDS
-def test_a_stop_is_no_setback(is_unclean: bool) -> None:
+def test_a_stop_is_no_fail_count(is_unclean: bool) -> None:
     world = running(is_unclean=is_unclean, failure_limit=1)
     for node in "bab":
         synodctl(world, "c", MoveTo(unit=u("db"), node=NodeName(node)))
         becomes(world, lambda node=node: where(world, "db") == node, "db has moved")
     assert systemctl(world, "b", "restart", "db").status == 0
     world.run(SEC)
-    assert (where(world, "db"), row(world, "db").setbacks) == ("b", {})
+    assert (where(world, "db"), row(world, "db").fail_counts) == ("b", {})
 
 
 def alarmed() -> World:

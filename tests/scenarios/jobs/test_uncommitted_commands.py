@@ -10,7 +10,7 @@ import pytest
 
 from synod.base.messages import MessageId
 from synod.engine.jobs.cancel import STAY_USEC
-from synod.engine.jobs.start import Clients
+from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import COMMIT_USEC
 from synod.model.commands import Desired
 from synod.model.unit_state import gate_of
@@ -37,10 +37,10 @@ PAUSES: Final = (100 * MSEC, SEC, 3 * SEC, 15 * SEC)
 """Without a quorum: before the node is missed, before and after its lease ends, and when it is fenced."""
 
 
-def pair(everywhere: str = "", *up: str) -> World:
-    """Return a cluster in which web on c requires db on b; ``everywhere`` names one with Instances=all."""
+def pair(per_node: str = "", *up: str) -> World:
+    """Return a cluster in which web on c requires db on b; ``per_node`` names one with Instances=all."""
     specs = on("db", "b"), on("web", "c", requires="db", after="db"), on("other", "c")
-    world = cluster(*(replace(one, instances=None) if one.unit == u(everywhere) else one for one in specs))
+    world = cluster(*(replace(one, instances=None) if one.unit == u(per_node) else one for one in specs))
     for name in up:
         systemctl(world, "b" if name == "db" else "c", "start", name)
     world.run(SEC)
@@ -61,13 +61,13 @@ def cut_off(world: World) -> None:
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
 
 
-@pytest.mark.parametrize("everywhere", ["", "db"])
+@pytest.mark.parametrize("per_node", ["", "db"])
 @pytest.mark.parametrize("up", [(), ("db",), ("db", "other")])
-def test_a_start_is_stopped_at_any_moment(everywhere: str, up: tuple[str, ...]) -> None:
+def test_a_start_is_stopped_at_any_moment(per_node: str, up: tuple[str, ...]) -> None:
     """With another unit up the fuse burns already, and the gate opens with the commit."""
     wrong = []
     for later_usec in MOMENTS:
-        world = pair(everywhere, *up)
+        world = pair(per_node, *up)
         say(world, ("start", later_usec), ("stop", SEC))
         if where(world, "web") or said(world["c"], MessageId.UNIT_STARTED, "web"):
             wrong.append(later_usec)
@@ -141,7 +141,7 @@ def test_nor_does_a_start_that_is_being_taken_back(pause: int) -> None:
     assert (call.status, where(world, "web")) == (0, "c")
 
 
-def test_a_start_that_joins_a_gate_just_before_the_log_has_the_wish_is_made() -> None:
+def test_a_start_that_joins_a_gate_just_before_the_log_has_the_request_is_made() -> None:
     """News of a start are put off: PID 1 has to be asked."""
     world = pair()
     cut_off(world)
@@ -183,7 +183,7 @@ def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit
     wrong = []
     for later_usec in range(0, 7 * MSEC, MSEC):
         world = cluster(on("web", "c"), seed=seed)
-        gates = node_of(world, "c").desk.gates
+        gates = node_of(world, "c").view.gates
         systemctl(world, "c", "start", "web")
         world.run(SEC)
         world.systemctl("c", "stop", u("web"))
@@ -197,7 +197,7 @@ def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit
 
 def test_a_gate_that_never_asks_does_not_hold_up_the_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     world = pair("", "web")
-    monkeypatch.setattr(Clients, "ask", lambda *_: None)
+    monkeypatch.setattr(StartRequests, "ask", lambda *_: None)
     say(world, ("stop", 5 * MSEC), ("start", COMMIT_USEC - SEC))
     premise(where(world, "web") == "c", "the start has replaced the stop")
     world.run(2 * SEC)
@@ -229,7 +229,7 @@ def test_a_stop_that_a_word_from_elsewhere_overtakes_is_no_end() -> None:
     world.network.heal_all()
     world.run(5 * SEC)
     assert (where(world, "web"), where(world, "front")) == ("c", "b")
-    assert said(world["c"], MessageId.WISH_DROPPED, "web")
+    assert said(world["c"], MessageId.REQUEST_DROPPED, "web")
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -70,7 +70,7 @@ def test_what_only_wants_it_starts_when_all_have_ended(behaviour: str, instances
     assert (call.status, where(world, "web"), least < call.ended - call.begun < 7 * SEC) == (0, "c", True)
 
 
-def test_an_instance_that_waits_for_its_rival_has_not_ended() -> None:
+def test_an_instance_that_waits_for_its_conflicting_unit_has_not_ended() -> None:
     """With the news of the rival its node says again that the instance is down."""
     world = cluster(on("db", "a", instances=None), on("rival", "a", conflicts="db"))
     assert start(world).status == 0

@@ -10,7 +10,7 @@ from synod.sim.world import Call, World
 from tests.scenarios.helpers import SEC, behave, cluster, on, spec, synodctl, systemctl, u, where
 
 
-def everywhere(*nodes: str) -> World:
+def per_node(*nodes: str) -> World:
     world = cluster(on("db", *nodes, instances=None))
     world.run(3 * SEC)
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
@@ -23,7 +23,7 @@ def stop(world: World) -> Call:
 
 @pytest.mark.parametrize("rest", [0, SEC], ids=["at once", "later"])
 def test_it_waits_for_the_slowest_instance(rest: int) -> None:
-    world = everywhere("a", "b", "c")
+    world = per_node("a", "b", "c")
     behave(world, "db", "b", stop_usec=5 * SEC)
     for _ in range(2):  # the second time the log knows of an earlier end
         world.run(rest)
@@ -33,7 +33,7 @@ def test_it_waits_for_the_slowest_instance(rest: int) -> None:
 
 
 def test_what_runs_on_a_lost_node_is_unknown() -> None:
-    world = everywhere("a", "b")
+    world = per_node("a", "b")
     world["b"].power_cut()
     world.run(SEC)
     for _ in range(2):  # before its lease is over, and after
@@ -50,7 +50,7 @@ def test_what_runs_on_a_lost_node_is_unknown() -> None:
 
 @pytest.mark.parametrize("how", ["shut down", "lost, and may not run it"])
 def test_a_node_without_an_instance_is_not_waited_for(how: str) -> None:
-    world = everywhere("a", "b") if how == "shut down" else everywhere("a")
+    world = per_node("a", "b") if how == "shut down" else per_node("a")
     world.run(SEC)
     if how == "shut down":
         world["b"].shut_down(is_reboot=False)

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from synod.engine.units import on_exit
-from synod.model.commands import Interruption
+from synod.model.commands import UnitExited
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
 
@@ -59,13 +59,13 @@ def test_each_restart_counts_though_it_is_never_seen_down(start_usec: int, insta
 
 
 def test_the_log_gets_one_entry_for_one_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    world, told = watched(stop_usec=MSEC), list[Interruption]()
+    world, told = watched(stop_usec=MSEC), list[UnitExited]()
 
-    def note(**fields: Any) -> Interruption:
-        told.append(Interruption(**fields))
+    def note(**fields: Any) -> UnitExited:
+        told.append(UnitExited(**fields))
         return told[-1]
 
-    monkeypatch.setattr(on_exit, "Interruption", note)
+    monkeypatch.setattr(on_exit, "UnitExited", note)
     behave(world, "web", start_usec=MSEC)
     systemctl(world, "a", "restart", "web")
     world.run(SEC)

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.context.proposals import PATIENCE_USEC
+from synod.engine.context.proposals import TIMEOUT_USEC
 from synod.engine.protocol.effects import Effect
-from synod.engine.protocol.events import Event, Looked, UnitSeen
+from synod.engine.protocol.events import Event, UnitObserved, UnitRefreshed
 from synod.engine.protocol.requests import ConfirmOff, StartUnits, StopUnits
 from synod.model.unit_state import gate_of
 from synod.sim.machine.machine import Machine
@@ -29,10 +29,10 @@ from tests.scenarios.helpers import (
     where,
 )
 
-RIVALS = pytest.mark.parametrize("instances", [1, None])
+CONFLICT_KINDS = pytest.mark.parametrize("instances", [1, None])
 
 
-def rivals(instances: int | None) -> World:
+def conflicts(instances: int | None) -> World:
     """Return a cluster in which db may run on all nodes, and web, which conflicts with it, on a."""
     world = cluster(spec("db", instances=None), on("web", "a", conflicts="db", instances=instances))
     world.run(3 * SEC)
@@ -54,17 +54,17 @@ def have_met(order: Order) -> bool:
 
 
 def test_a_claim_starts_one_instance_and_is_no_word() -> None:
-    world = rivals(1)
+    world = conflicts(1)
     assert systemctl(world, "c", "start", "db").status == 0
     world.run(SEC)
     assert (where(world, "db"), row(world, "db").desired) == ("c", None)
 
 
-@RIVALS
+@CONFLICT_KINDS
 @pytest.mark.parametrize("has_run", [False, True])
 def test_a_node_that_is_cut_off_starts_no_instance(instances: int | None, has_run: bool) -> None:
     """Seed 67621: it had not heard that the rival runs."""
-    world = rivals(instances)
+    world = conflicts(instances)
     if has_run:
         synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
         for node in "abc":
@@ -92,7 +92,7 @@ def test_an_instance_that_has_to_wait_starts_after_a_stop_of_all(keys: dict[str,
 
 def test_an_enabled_instance_starts_while_the_boot_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
     """In a boot gates do not wait, but for this one: it would be skipped and started again for ever."""
-    world = rivals(1)
+    world = conflicts(1)
     monkeypatch.setattr(world["c"], "_boot_over", lambda _: None)
     world["c"].enabled = [u("db")]
     world["c"].power_cut()
@@ -104,17 +104,17 @@ def test_an_enabled_instance_starts_while_the_boot_lasts(monkeypatch: pytest.Mon
 
 
 def test_an_instance_restarts_without_a_quorum() -> None:
-    world = rivals(1)
+    world = conflicts(1)
     systemctl(world, "c", "start", "db")
     cut_off(world, "c")
     world.run(10 * SEC)
     assert (systemctl(world, "c", "restart", "db").status, where(world, "db")) == (0, "c")
 
 
-@RIVALS
+@CONFLICT_KINDS
 @pytest.mark.parametrize("msec", range(-6, 7))
 def test_of_two_starts_at_once_one_wins(instances: int | None, msec: int) -> None:
-    world = rivals(instances)
+    world = conflicts(instances)
     order = Order(world)
     first, second = [("c", "db"), ("a", "web")][:: 1 if msec >= 0 else -1]
     starts = [world.systemctl(first[0], "start", u(first[1]))]
@@ -128,7 +128,7 @@ def test_of_two_starts_at_once_one_wins(instances: int | None, msec: int) -> Non
 
 @pytest.mark.parametrize("msec", range(0, 300, 20))
 def test_an_end_is_not_told_while_the_next_start_may_have_passed_the_gate(msec: int) -> None:
-    world = rivals(1)
+    world = conflicts(1)
     order = Order(world)
     systemctl(world, "c", "start", "db")
     world.run(SEC)
@@ -159,12 +159,12 @@ def test_a_start_is_not_lost_to_the_gate_that_closes_after_the_run_before(
         world.systemctl("c", "start", u(name))
     world.run(MSEC // 2)
     assert agent is not None
-    agent.step(UnitSeen(unit=ended))
+    agent.step(UnitObserved(unit=ended))
     step = world.step
 
     def read_late(machine: Machine, event: Event) -> tuple[Effect, ...]:
         """As on a real node: what a unit has only passed through is not seen."""
-        if isinstance(event, UnitSeen | Looked):
+        if isinstance(event, UnitObserved | UnitRefreshed):
             event = replace(event, unit=machine.services.show(event.unit.unit))
         return step(machine, event)
 
@@ -172,8 +172,8 @@ def test_a_start_is_not_lost_to_the_gate_that_closes_after_the_run_before(
     becomes(world, lambda: where(world, "db") == "c", "db is up")
 
 
-def test_a_stop_of_a_start_that_waits_for_the_rival_is_not_undone() -> None:
-    world = rivals(1)
+def test_a_stop_of_a_start_that_waits_for_the_conflicting_unit_is_not_undone() -> None:
+    world = conflicts(1)
     behave(world, "web", stop_usec=3 * SEC)
     systemctl(world, "a", "start", "web")
     start = world.systemctl("c", "start", u("db"))
@@ -185,7 +185,7 @@ def test_a_stop_of_a_start_that_waits_for_the_rival_is_not_undone() -> None:
 
 def test_a_claim_is_made_again_after_the_news_of_its_end_was_lost() -> None:
     """The log has the claim of the start before, and nothing else would be told."""
-    world = rivals(1)
+    world = conflicts(1)
     behave(world, "db", start_usec=SEC, failures=1)
     world.systemctl("c", "start", u("db"))
     world.run(500 * MSEC)
@@ -193,14 +193,14 @@ def test_a_claim_is_made_again_after_the_news_of_its_end_was_lost() -> None:
         cut_off(world, node)
     world.run(SEC)
     start = world.systemctl("c", "start", u("db"))
-    world.run(PATIENCE_USEC)
+    world.run(TIMEOUT_USEC)
     world.network.heal_all()
     assert world.wait(start).status == 0
 
 
 def test_a_claim_does_not_count_while_the_news_of_its_end_is_on_its_way() -> None:
     """The others hear of that end, and start the rival; the node itself hears nothing."""
-    world = rivals(1)
+    world = conflicts(1)
     order = Order(world)
     systemctl(world, "c", "start", "db")
     world.run(SEC)
@@ -218,7 +218,7 @@ def test_a_claim_does_not_count_while_the_news_of_its_end_is_on_its_way() -> Non
 @pytest.mark.parametrize("has_quorum", [True, False])
 def test_the_gate_ends_with_a_start_that_waited_for_its_claim(verb: str, has_quorum: bool) -> None:
     """No claim follows that would open it: it would fail when its time is up."""
-    world = rivals(1)
+    world = conflicts(1)
     if has_quorum:
         world["a"].disk.delay_usec = world["b"].disk.delay_usec = world["c"].disk.delay_usec = 100 * MSEC
     else:

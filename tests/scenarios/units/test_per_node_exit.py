@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.protocol.events import UnitSeen
+from synod.engine.protocol.events import UnitObserved
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.spec import Reaction
 from synod.model.unit_state import LocalUnit
@@ -56,7 +56,7 @@ def test_a_restart_that_was_not_seen_counts_unless_it_was_cancelled(done: int, p
     agent = world["c"].agent
     assert agent is not None
     for job, count in (("restart", 0), ("", done)):
-        agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), active="active", job=job, jobs_done=count)))
+        agent.step(UnitObserved(unit=LocalUnit(unit=u("db"), active="active", job=job, jobs_done=count)))
     world.run(SEC)
     assert where(world, "alarm") == place
 
@@ -66,7 +66,7 @@ def test_a_start_that_fails_before_there_is_news_of_it_counts() -> None:
     world.run(SEC)
     agent = world["c"].agent
     assert agent is not None
-    agent.step(UnitSeen(unit=LocalUnit(unit=u("db"), active="failed", sub="failed", result="exit-code")))
+    agent.step(UnitObserved(unit=LocalUnit(unit=u("db"), active="failed", sub="failed", result="exit-code")))
     world.run(SEC)
     assert where(world, "alarm") == "a"
 
@@ -218,8 +218,8 @@ def test_an_upheld_instance_that_went_down_with_its_group_waits_for_that() -> No
 
 
 @pytest.mark.parametrize("key", ["binds_to", "requires"])
-def test_an_instance_that_becomes_the_last_while_its_stop_waits_goes_after_its_dependant(key: str) -> None:
-    """Seed 23365: its own node had answered at once, for the other instance was to carry the dependant."""
+def test_an_instance_that_becomes_the_last_while_its_stop_waits_goes_after_its_dependent(key: str) -> None:
+    """Seed 23365: its own node had answered at once, for the other instance was to carry the dependent."""
     web = on("web", "b", after="db", **{key: "db"})
     world = cluster(on("db", "a", "b", instances=None), web)
     systemctl(world, "b", "start", "web")

@@ -8,10 +8,10 @@ import pytest
 from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.dependencies.mirrors import LINGER_USEC
-from synod.engine.dependencies.start_check import Prospect, Verdict
-from synod.engine.jobs.request_state import Waiting
-from synod.engine.protocol.requests import MoveTo, Place, StartUnits, StopUnits, Want
-from synod.engine.units.per_node import Deeds
+from synod.engine.dependencies.start_check import CheckResult, Outlook
+from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.protocol.requests import AwaitRequest, GateRequest, MoveTo, StartUnits, StopUnits
+from synod.engine.units.per_node import OneshotResults
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.unit_state import LocalUnit
 from synod.sim.world import Call, World
@@ -228,7 +228,7 @@ def test_only_the_stop_of_all_instances_stops_what_requires_them(instances: int 
 
 
 @pytest.mark.parametrize("behaviour", ["is_brief", "is_skipped"])
-def test_one_with_a_rival_counts_although_its_gate_closes_behind_it(behaviour: str) -> None:
+def test_one_with_a_conflicting_unit_counts_although_its_gate_closes_behind_it(behaviour: str) -> None:
     tables, web = on("tables", "a", instances=None, conflicts="rival"), on("web", "c", requires="tables")
     world = cluster(tables, web, on("rival", "b"))
     behave(world, "tables", **{behaviour: True})
@@ -252,7 +252,7 @@ def test_a_snapshot_keeps_the_deeds() -> None:
     assert (known.is_done, known) == (True, row(world, "tables"))
 
 
-@pytest.mark.parametrize(("result", "end", "is_heeded", "is_deed"), [
+@pytest.mark.parametrize(("result", "end", "is_heeded", "is_oneshot_result"), [
     ("done", {"has_worked": True}, True, True),
     ("done", {"was_skipped": True}, True, True),
     ("", {"has_worked": True}, True, True),  # somebody else's job
@@ -261,16 +261,18 @@ def test_a_snapshot_keeps_the_deeds() -> None:
     ("done", {"has_worked": True, "active": "failed"}, True, False),  # a service that crashed at once
     ("done", {"has_worked": True}, False, False),
 ])  # fmt: skip
-def test_what_counts(result: str, end: dict[str, object], *, is_heeded: bool, is_deed: bool) -> None:
-    desk, idle = node_of(prepared(), "a").desk, LocalUnit(unit=u("tables"))
-    deeds = Deeds(desk)
-    desk.local[idle.unit] = replace(idle, job="start")
-    deeds.look(idle.unit, is_heeded=True)
-    desk.local[idle.unit] = replace(idle, **end)  # type: ignore[arg-type]
+def test_what_counts(
+    result: str, end: dict[str, object], *, is_heeded: bool, is_oneshot_result: bool
+) -> None:
+    view, idle = node_of(prepared(), "a").view, LocalUnit(unit=u("tables"))
+    actions = OneshotResults(view)
+    view.local[idle.unit] = replace(idle, job="start")
+    actions.reconcile(idle.unit, is_heeded=True)
+    view.local[idle.unit] = replace(idle, **end)  # type: ignore[arg-type]
     if result:
-        deeds.job_done(idle.unit, result)
-    deeds.look(idle.unit, is_heeded=is_heeded)
-    assert (deeds.untold(idle.unit) is not None) == is_deed
+        actions.job_done(idle.unit, result)
+    actions.reconcile(idle.unit, is_heeded=is_heeded)
+    assert (actions.untold(idle.unit) is not None) == is_oneshot_result
 
 
 def test_a_start_that_found_its_own_gate_closed_is_no_deed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -295,12 +297,14 @@ def test_a_start_that_found_its_own_gate_closed_is_no_deed(monkeypatch: pytest.M
     becomes(world, lambda: (runs(world), where(world, "web")) == ([1, 0], "c"), "it is made up for")
 
 
-@pytest.mark.parametrize(("kind", "is_stalled"), [(Want, True), (Place, False)])
-def test_an_instance_that_is_down_does_not_stall_its_own_gate(kind: type[Want], *, is_stalled: bool) -> None:
+@pytest.mark.parametrize(("kind", "is_stalled"), [(AwaitRequest, True), (GateRequest, False)])
+def test_an_instance_that_is_down_does_not_stall_its_own_gate(
+    kind: type[AwaitRequest], *, is_stalled: bool
+) -> None:
     world = prepared()
     node = node_of(world, "a")
-    one = Waiting(0, kind(unit=u("tables")), node.desk.now, node.desk.now)
-    verdict = Verdict(Prospect.WAITING, "", stalled=u("tables"))
-    assert not node._parts.clients._launches.is_stalled(one, verdict)
+    one = PendingRequest(0, kind(unit=u("tables")), node.view.now, node.view.now)
+    result = CheckResult(Outlook.WAITING, "", stalled=u("tables"))
+    assert not node._components.start_requests._start_wait.is_stalled(one, result)
     world.run(2 * SEC)
-    assert node._parts.clients._launches.is_stalled(one, verdict) == is_stalled
+    assert node._components.start_requests._start_wait.is_stalled(one, result) == is_stalled

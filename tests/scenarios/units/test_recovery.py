@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.engine import status
-from synod.engine.protocol.requests import MoveTo, SayAttribute, StartUnits
+from synod.engine.protocol.requests import AttributeRequest, MoveTo, StartUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import (
@@ -44,7 +44,9 @@ def test_a_crash_is_cured_in_place() -> None:
     home = where(world, "db")
     crash(world)
     becomes(world, lambda: where(world, "db") == home, "db is back")
-    assert [(node, setback.count) for node, setback in row(world, "db").setbacks.items()] == [(home, 1)]
+    assert [(node, fail_count.count) for node, fail_count in row(world, "db").fail_counts.items()] == [
+        (home, 1)
+    ]
 
 
 def test_the_third_failure_sends_it_elsewhere() -> None:
@@ -63,7 +65,7 @@ def test_a_recovery_that_fails_goes_on_elsewhere() -> None:
     behave(world, "db", home, failures=100)
     crash(world)
     becomes(world, lambda: where(world, "db") not in ("", home), "db runs elsewhere")
-    assert row(world, "db").setbacks[NodeName(home)].count == 2
+    assert row(world, "db").fail_counts[NodeName(home)].count == 2
 
 
 def test_a_unit_that_fails_everywhere_is_given_up_and_a_start_tries_again() -> None:
@@ -76,7 +78,7 @@ def test_a_unit_that_fails_everywhere_is_given_up_and_a_start_tries_again() -> N
     behave(world, "db", failures=0)
     assert systemctl(world, "c", "start", "db").status == 0
     assert len(where(world, "db")) == 1
-    assert row(world, "db").setbacks == {}
+    assert row(world, "db").fail_counts == {}
 
 
 def test_a_start_that_waits_while_everything_fails_is_told_why() -> None:
@@ -139,12 +141,12 @@ def test_a_new_leader_goes_on_counting_down() -> None:
     world["c"].services.crash(u("db"))
     world.run(SEC)
     assert row(world, "db").failure is not None
-    assert list(row(world, "db").setbacks) == ["c"]
+    assert list(row(world, "db").fail_counts) == ["c"]
     leader = world.leader()
     assert leader is not None
     leader.kill_agent()
     world.run_until(lambda: world.leader() not in (None, leader), "somebody else leads")
-    forgotten = lambda: world.leader() is not None and row(world, "db").setbacks == {}  # noqa: E731
+    forgotten = lambda: world.leader() is not None and row(world, "db").fail_counts == {}  # noqa: E731
     world.run_until(forgotten, "it is forgotten", 30 * SEC)
     assert row(world, "db").failure is not None
 
@@ -204,13 +206,13 @@ def test_attributes_decide_where_a_unit_may_run() -> None:
     assert call.status == 1
     (text,) = gate_text(world["a"], "db")
     assert "a: Where=disk=fast, and the node has no such attribute" in text
-    say = SayAttribute(node=NodeName("b"), name="disk", value="fast")
+    say = AttributeRequest(node=NodeName("b"), name="disk", value="fast")
     assert synodctl(world, "c", say).status == 0
     becomes(world, lambda: where(world, "db") == "b", "db is placed where it may run")
-    assert synodctl(world, "c", SayAttribute(node=NodeName("b"), name="disk", value="")).status == 0
+    assert synodctl(world, "c", AttributeRequest(node=NodeName("b"), name="disk", value="")).status == 0
     world.run(2 * SEC)
     assert where(world, "db") == "b"
-    assert synodctl(world, "c", SayAttribute(node=NodeName("b"), name="name", value="x")).status == 12
+    assert synodctl(world, "c", AttributeRequest(node=NodeName("b"), name="name", value="x")).status == 12
 
 
 def test_instances_on_every_node_but_those_to_avoid() -> None:
@@ -264,7 +266,7 @@ def test_show_tells_failures_and_terms_in_words() -> None:
     assert (shown["spec"]["prefer"], shown["spec"]["where"]) == (["b:10"], ["name!=c"])
 
 
-def test_a_new_agent_stops_what_has_to_go_for_a_rival() -> None:
+def test_a_new_agent_stops_what_has_to_go_for_a_conflicting_unit() -> None:
     """The log said so while there was no agent."""
     world = cluster(on("db", "b", instances=None), on("web", "a", conflicts="db"))
     world.run(3 * SEC)
@@ -274,7 +276,7 @@ def test_a_new_agent_stops_what_has_to_go_for_a_rival() -> None:
     becomes(world, lambda: (where(world, "db"), where(world, "web")) == ("", "a"), "db makes room")
 
 
-def test_a_start_that_waits_for_a_new_agent_does_not_slip_past_a_rival() -> None:
+def test_a_start_that_waits_for_a_new_agent_does_not_slip_past_a_conflicting_unit() -> None:
     """The gate was open when the agent died, and the log has said meanwhile that it has to be closed."""
     world = cluster(on("db", "b", instances=None), on("web", "a", conflicts="db"))
     world.run(3 * SEC)

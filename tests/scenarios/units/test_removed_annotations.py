@@ -3,7 +3,7 @@
 
 import pytest
 
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
@@ -31,7 +31,7 @@ def forget(world: World, node: str, name: str) -> None:
 
 
 def burns(world: World, node: str) -> bool:
-    return world[node].services.show(FUSE).active == "active"
+    return world[node].services.show(WATCHDOG).active == "active"
 
 
 def tell_devices(machine: Machine) -> None:
@@ -56,7 +56,7 @@ def runs_forgotten() -> tuple[World, str]:
 
 
 @pytest.mark.parametrize("news_usec", [2 * MSEC, 300 * MSEC])
-def test_the_next_agent_keeps_its_fuse(news_usec: int) -> None:
+def test_the_next_agent_keeps_its_watchdog(news_usec: int) -> None:
     """Whether the units are read before the log has this agent's registration, or after."""
     world, home = runs_forgotten()
     world[home].news_usec = news_usec
@@ -67,13 +67,13 @@ def test_the_next_agent_keeps_its_fuse(news_usec: int) -> None:
     cut_off(world, home)
 
 
-def test_the_next_agent_keeps_its_fuse_without_a_quorum() -> None:
+def test_the_next_agent_keeps_its_watchdog_without_a_quorum() -> None:
     world, home = runs_forgotten()
     world[home].kill_agent()
     cut_off(world, home)
 
 
-def test_the_next_agent_keeps_its_fuse_until_it_has_read_the_unit() -> None:
+def test_the_next_agent_keeps_its_watchdog_until_it_has_read_the_unit() -> None:
     world, home = runs_forgotten()
     world[home].kill_agent()
     world.run(SEC)
@@ -81,7 +81,7 @@ def test_the_next_agent_keeps_its_fuse_until_it_has_read_the_unit() -> None:
     cut_off(world, home)
 
 
-def test_it_needs_no_fuse_without_a_grant() -> None:
+def test_it_needs_no_watchdog_without_a_grant() -> None:
     world = cluster(on("db", "a"))
     systemctl(world, "c", "start", "db")
     world["a"].files.plain[u("db")] = None
@@ -120,7 +120,7 @@ def test_its_end_is_noticed(*, is_masked: bool) -> None:
     assert not row(world, "db").grants
 
 
-def test_no_fuse_is_promised_for_it_before_one_burns_that_ends_with_the_lease() -> None:
+def test_no_watchdog_is_promised_for_it_before_one_burns_that_ends_with_the_lease() -> None:
     """It has a grant, and no number in this node's annotation any more; then its fence device is gone."""
     world = cluster()
     leader = world.leader()
@@ -134,7 +134,7 @@ def test_no_fuse_is_promised_for_it_before_one_burns_that_ends_with_the_lease() 
         machine.reload({u("db"): on("db", home.name)})
     world.run(3 * SEC)
     systemctl(world, leader.name, "start", "db")
-    assert not nodes[home.name].has_fuse
+    assert not nodes[home.name].has_watchdog
     home.reload({u("db"): on("db", home.name, instances=None)})
     world.run(SEC)
     other.devices.clear()
@@ -142,9 +142,9 @@ def test_no_fuse_is_promised_for_it_before_one_burns_that_ends_with_the_lease() 
     world.run_until(lambda: burns(world, home.name), "the fuse burns")
     world.network.cut_one_way(leader.name, home.name)  # what is said now is heard, and no lease is renewed
     world.run(300 * MSEC)
-    assert not nodes[home.name].has_fuse
+    assert not nodes[home.name].has_watchdog
     world.network.heal_all()
-    becomes(world, lambda: nodes[home.name].has_fuse, "it is promised")
+    becomes(world, lambda: nodes[home.name].has_watchdog, "it is promised")
     assert where(world, "db") == home.name
 
 
@@ -158,7 +158,7 @@ def test_a_bound_unit_is_taken_along_when_its_forgotten_provider_is_taken_over()
     becomes(world, lambda: where(world, "db") != "" and where(world, "web") != "", "both are back")
 
 
-def test_what_has_lost_its_annotation_goes_down_after_its_dependants() -> None:
+def test_what_has_lost_its_annotation_goes_down_after_its_dependents() -> None:
     """Seed 39356: its hold is still up, but nothing orders the two any more."""
     disk, db = on("disk", "c"), on("db", "a", requires="disk", after="disk")
     web = on("web", "b", requires="db", after="db")

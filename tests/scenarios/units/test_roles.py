@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.protocol.requests import Drain, MoveTo, SayAttribute, StartUnits, StopUnits
+from synod.engine.protocol.requests import AttributeRequest, Drain, MoveTo, StartUnits, StopUnits
 from synod.model.spec import UnitSpec
 from synod.sim.world import World
 from tests.scenarios.helpers import (
@@ -34,7 +34,7 @@ def measure(world: World, **values: int) -> None:
     """Set the attribute that a monitor would set."""
     asker = next(name for name, machine in world.machines.items() if machine.agent is not None)
     for node, value in values.items():
-        request = SayAttribute(node=NodeName(node), name="wal", value=str(value))
+        request = AttributeRequest(node=NodeName(node), name="wal", value=str(value))
         assert synodctl(world, asker, request).status == 0
 
 

@@ -380,7 +380,7 @@ def test_of_more_copies_than_may_run_one_that_fails_does_not_come_back() -> None
     assert where(world, "db") == second
 
 
-def test_a_copy_that_ran_on_without_a_fuse_is_granted_when_it_is_heard_of() -> None:
+def test_a_copy_that_ran_on_without_a_watchdog_is_granted_when_it_is_heard_of() -> None:
     """It was granted, and the limit taken away and brought back, while its node was cut off for long."""
     world = cluster(on("db", "c"))
     world.run(3 * SEC)

@@ -48,7 +48,7 @@ def test_a_node_that_is_cut_off_meanwhile_is_reset_before_others_take_over() -> 
     becomes(world, lambda: where(world, "db") not in ("", home), "db is taken over", 10 * SEC)
 
 
-def test_an_agent_that_is_stopped_meanwhile_puts_out_the_fuse() -> None:
+def test_an_agent_that_is_stopped_meanwhile_puts_out_the_watchdog() -> None:
     world = running()
     kill_agents(world, "a")
     world["a"].stop_agent()
@@ -57,7 +57,7 @@ def test_an_agent_that_is_stopped_meanwhile_puts_out_the_fuse() -> None:
 
 
 @pytest.mark.parametrize("home", "ab")
-def test_a_dependant_comes_back_with_its_provider(home: str) -> None:
+def test_a_dependent_comes_back_with_its_provider(home: str) -> None:
     world = running(home=home)
     kill_agents(world, home)
     assert systemctl(world, "a", "restart", "db").status == 0

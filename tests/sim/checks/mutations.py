@@ -5,24 +5,24 @@ from dataclasses import replace
 
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirrors import Mirrors
-from synod.engine.dependencies.publisher import Exports
+from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.dependencies.stop_barrier import Barriers
-from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.engine.fencing.lease import Lease, LeaseTiming
-from synod.engine.fencing.watchdog import Guard
-from synod.engine.jobs.desired_state import BootWishes
-from synod.engine.jobs.stop import Holds
+from synod.engine.fencing.watchdog import WatchdogControl
+from synod.engine.jobs.desired_state import BootRequests
+from synod.engine.jobs.stop import StopRequests
 from synod.engine.protocol.messages import LeaseReply
-from synod.engine.units.exclusive import Keeper
-from synod.engine.units.gates import Turns
+from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.gates import StartLocks
 from synod.log.protocol.effects import Persist
 from synod.log.raft.replication import Replication
-from synod.model.commands import NodeState, Plan, Proof, Wish
+from synod.model.commands import NodeState, Plan, Proof, SetDesired
 from synod.model.rows import Grant, NodeRow
 from synod.model.state import Change, ClusterState
 from synod.model.unit_state import LocalUnit, hold_of
@@ -33,35 +33,35 @@ from tests.sim.checks.scenarios import Patch
 
 
 def answers_barriers_at_once(patch: Patch) -> None:
-    patch.setattr(Barriers, "_missing", lambda self, own: [])
+    patch.setattr(StopBarriers, "_missing", lambda self, own: [])
 
 
 def serves_barriers_without_waiting(patch: Patch) -> None:
-    patch.setattr(Barriers, "_is_in_the_way", lambda self, provider, unit: False)
-    patch.setattr(Barriers, "job_done", lambda self, job: None)
-    serve = Barriers._serve_further
+    patch.setattr(StopBarriers, "_is_in_the_way", lambda self, provider, unit: False)
+    patch.setattr(StopBarriers, "job_done", lambda self, job: None)
+    serve = StopBarriers._serve_further
 
-    def serve_further(self: Barriers, served: object) -> None:
+    def serve_further(self: StopBarriers, served: object) -> None:
         served.jobs.clear()  # type: ignore[attr-defined]
         serve(self, served)  # type: ignore[arg-type]
 
-    patch.setattr(Barriers, "_serve_further", serve_further)
+    patch.setattr(StopBarriers, "_serve_further", serve_further)
 
 
 def opens_gates_before_providers_are_up(patch: Patch) -> None:
-    patch.setattr(Judge, "may_start", lambda self, unit, is_running=False: True)
+    patch.setattr(StartCheck, "may_start", lambda self, unit, is_running=False: True)
 
 
 def waits_for_no_earlier_start(patch: Patch) -> None:
-    patch.setattr(Judge, "_has_job", lambda self, unit: False)
+    patch.setattr(StartCheck, "_has_job", lambda self, unit: False)
 
 
 def waits_for_no_turn(patch: Patch) -> None:
-    patch.setattr(Turns, "is_free", lambda self, unit, grant: True)
+    patch.setattr(StartLocks, "is_free", lambda self, unit, grant: True)
 
 
 def gives_turns_back_unused(patch: Patch) -> None:
-    patch.setattr(Judge, "is_kept_down", lambda self, unit: True)
+    patch.setattr(StartCheck, "is_kept_down", lambda self, unit: True)
 
 
 def takes_any_instance_for_enough(patch: Patch) -> None:
@@ -69,7 +69,7 @@ def takes_any_instance_for_enough(patch: Patch) -> None:
 
 
 def waits_for_no_later_stop(patch: Patch) -> None:
-    patch.setattr(Barriers, "_awaits_followers", lambda self, served: False)
+    patch.setattr(StopBarriers, "_awaits_followers", lambda self, served: False)
 
 
 def takes_providers_for_up(patch: Patch) -> None:
@@ -79,25 +79,25 @@ def takes_providers_for_up(patch: Patch) -> None:
 
 
 def starts_beside_what_conflicts(patch: Patch) -> None:
-    patch.setattr(Judge, "has_rival", lambda self, unit: False)
+    patch.setattr(StartCheck, "has_conflict", lambda self, unit: False)
 
 
 def exports_before_the_unit_is_up(patch: Patch) -> None:
-    look = Exports.look
+    look = Publisher.reconcile
 
-    def too_early(self: Exports, unit: UnitName) -> None:
-        seen, hold = self._desk.seen(unit), self._desk.seen(hold_of(unit))
+    def too_early(self: Publisher, unit: UnitName) -> None:
+        seen, hold = self._view.seen(unit), self._view.seen(hold_of(unit))
         if seen.active == "activating":
-            self._desk.local[unit] = LocalUnit(unit=unit, active="active", is_populated=True)
-            self._desk.local[hold.unit] = LocalUnit(unit=hold.unit, active="active")
+            self._view.local[unit] = LocalUnit(unit=unit, active="active", is_populated=True)
+            self._view.local[hold.unit] = LocalUnit(unit=hold.unit, active="active")
         look(self, unit)
-        self._desk.local[unit], self._desk.local[hold.unit] = seen, hold
+        self._view.local[unit], self._view.local[hold.unit] = seen, hold
 
-    patch.setattr(Exports, "look", too_early)
+    patch.setattr(Publisher, "reconcile", too_early)
 
 
 def judges_before_it_knows(patch: Patch) -> None:
-    patch.setattr(Desk, "may_judge", True)
+    patch.setattr(NodeView, "may_judge", True)
 
 
 def releases_before_the_cgroup_is_empty(patch: Patch) -> None:
@@ -131,15 +131,15 @@ def forgets_that_a_grant_exists(patch: Patch) -> None:
 
 
 def acts_on_the_replay(patch: Patch) -> None:
-    def is_settled(self: Desk) -> bool:
+    def is_settled(self: NodeView) -> bool:
         row = self.state.nodes.get(self.me)
         return row is not None and row.state in (NodeState.ONLINE, NodeState.LEAVING)
 
-    def grant(self: Desk, unit: UnitName) -> Grant | None:
+    def grant(self: NodeView, unit: UnitName) -> Grant | None:
         return self.row(unit).grant_on(self.me)
 
-    patch.setattr(Desk, "is_settled", property(is_settled))
-    patch.setattr(Desk, "grant", grant)
+    patch.setattr(NodeView, "is_settled", property(is_settled))
+    patch.setattr(NodeView, "grant", grant)
 
 
 def never_stops_bound_units(patch: Patch) -> None:
@@ -161,18 +161,18 @@ def syncs_nothing(patch: Patch) -> None:
 
 
 def takes_suspicion_for_a_proof(patch: Patch) -> None:
-    prove = Vigil._prove
+    prove = FailureDetector._prove
 
-    def too_early(self: Vigil, name: NodeName, row: NodeRow) -> None:
-        if self._hearsay.accusers(name):
+    def too_early(self: FailureDetector, name: NodeName, row: NodeRow) -> None:
+        if self._suspicions.accusers(name):
             self._fencing.proved(name, row, Proof.LEASE, "gossip says so")
         prove(self, name, row)
 
-    patch.setattr(Vigil, "_prove", too_early)
+    patch.setattr(FailureDetector, "_prove", too_early)
 
 
 def starts_nothing(patch: Patch) -> None:
-    patch.setattr(Keeper, "_start", lambda self, unit, grant, course: None)
+    patch.setattr(ExclusiveController, "_start", lambda self, unit, grant, course: None)
 
 
 def ends_leases_early(patch: Patch) -> None:
@@ -180,41 +180,41 @@ def ends_leases_early(patch: Patch) -> None:
 
 
 def counts_a_silent_node_as_stopped(patch: Patch) -> None:
-    def prove(self: Vigil, name: NodeName, row: NodeRow) -> None:
+    def prove(self: FailureDetector, name: NodeName, row: NodeRow) -> None:
         self._fencing.proved(name, row, Proof.DEVICE, "it is silent")
 
-    patch.setattr(Vigil, "_prove", prove)
+    patch.setattr(FailureDetector, "_prove", prove)
 
 
 def answers_leases_unconfirmed(patch: Patch) -> None:
     def confirm(self: Lease) -> None:
         asking, self._asking = self._asking, []
         for peer, nonce in asking:
-            self._answered[peer] = self._desk.now
-            if peer == self._desk.me:
+            self._answered[peer] = self._view.now
+            if peer == self._view.me:
                 self.hear_reply(LeaseReply(nonce=nonce))
             else:
-                self._desk.send(peer, LeaseReply(nonce=nonce))
+                self._view.send(peer, LeaseReply(nonce=nonce))
 
     patch.setattr(Lease, "_ask_for_confirmation", confirm)
 
 
 def counts_leases_from_the_answer(patch: Patch) -> None:
     def hear(self: Lease, message: LeaseReply) -> bool:
-        self._base = self._desk.now
+        self._base = self._view.now
         return True
 
     patch.setattr(Lease, "hear_reply", hear)
 
 
-def lights_no_fuse(patch: Patch) -> None:
-    patch.setattr(Guard, "_mind_the_fuse", lambda self, is_holding: None)
-    patch.setattr(Guard, "_is_covered", True)
+def arms_no_watchdog(patch: Patch) -> None:
+    patch.setattr(WatchdogControl, "_reconcile_watchdog", lambda self, is_holding: None)
+    patch.setattr(WatchdogControl, "_is_covered", True)
 
 
-def feeds_a_fuse_that_is_not_lit_for_the_lease(patch: Patch) -> None:
+def pings_a_watchdog_that_does_not_cover_the_lease(patch: Patch) -> None:
     """A fuse that was lit just now burns longer than a lease that is older."""
-    patch.setattr(Guard, "_is_covered", True)
+    patch.setattr(WatchdogControl, "_is_covered", True)
 
 
 def believes_devices_that_fail(patch: Patch) -> None:
@@ -226,26 +226,26 @@ def believes_devices_that_fail(patch: Patch) -> None:
     patch.setattr(Fencing, "reported", reported)
 
 
-def forgets_the_revision_of_a_wish(patch: Patch) -> None:
-    apply = ClusterState._wish
+def forgets_the_revision_of_a_request(patch: Patch) -> None:
+    apply = ClusterState._set_desired
 
-    def wish(self: ClusterState, command: Wish, index: int) -> Change:
+    def request(self: ClusterState, command: SetDesired, index: int) -> Change:
         revision = self.rows[command.unit].revision if command.revision is not None else None
         return apply(self, replace(command, revision=revision), index)
 
-    patch.setattr(ClusterState, "_wish", wish)
+    patch.setattr(ClusterState, "_set_desired", request)
 
 
 def boots_over_what_was_said(patch: Patch) -> None:
-    apply = ClusterState._wish
+    apply = ClusterState._set_desired
 
-    def wish(self: ClusterState, command: Wish, index: int) -> Change:
+    def request(self: ClusterState, command: SetDesired, index: int) -> Change:
         return apply(self, replace(command, only_if_absent=False), index)
 
-    say = BootWishes.look
+    say = BootRequests.reconcile
 
-    def wish_as_booted(self: BootWishes) -> None:
-        rows = self._desk.state.rows
+    def request_as_booted(self: BootRequests) -> None:
+        rows = self._view.state.rows
         kept = {unit: rows[unit].desired for unit in self._units if unit in rows}
         for unit in kept:
             rows[unit].desired = None
@@ -253,16 +253,16 @@ def boots_over_what_was_said(patch: Patch) -> None:
         for unit, desired in kept.items():
             rows[unit].desired = desired
 
-    patch.setattr(ClusterState, "_wish", wish)
-    patch.setattr(BootWishes, "look", wish_as_booted)
+    patch.setattr(ClusterState, "_set_desired", request)
+    patch.setattr(BootRequests, "reconcile", request_as_booted)
 
 
-def takes_every_stop_for_a_wish(patch: Patch) -> None:
-    patch.setattr(Holds, "_is_said_here", lambda self, unit, **_: True)
-    patch.setattr(Holds, "_is_ours", lambda self, unit: False)
+def takes_every_stop_for_a_request(patch: Patch) -> None:
+    patch.setattr(StopRequests, "_is_said_here", lambda self, unit, **_: True)
+    patch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
 
 
-def wish_for_one_alone(self: ClusterState, command: Wish, index: Index) -> Change:
+def request_for_one_alone(self: ClusterState, command: SetDesired, index: Index) -> Change:
     row = self.rows[command.unit]
     row.desired, row.revision = command.desired, index
     return Change(units=(command.unit,))

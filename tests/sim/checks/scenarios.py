@@ -10,7 +10,7 @@ from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import Drain, StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.placement import Share
-from synod.sim.fuzz import make_storm, play
+from synod.sim.fuzz import make_fuzz_run, play
 from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, row, spec, systemctl, u, where
 
@@ -89,7 +89,7 @@ def stop_with_processes_left() -> None:
 
 
 def start_after_a_crash() -> None:
-    """The mirror of a crashed provider stays up: only the gate is left to hold a dependant back."""
+    """The mirror of a crashed provider stays up: only the gate is left to hold a dependent back."""
     world = web_on_b_and_db_on_a()
     behave(world, "db", start_usec=300 * MSEC)
     systemctl(world, "c", "start", "web")
@@ -233,7 +233,7 @@ def boot_after_a_stop() -> None:
     world.run(10 * SEC)
 
 
-def wish_in_a_minority() -> None:
+def request_in_a_minority() -> None:
     world = cluster(spec("db"))
     world.run(3 * SEC)
     leader = world.leader()
@@ -250,9 +250,9 @@ def power_loss_of_a_provider() -> None:
     world.run(30 * SEC)
 
 
-def storms(*seeds: int) -> Callable[[], None]:
+def fuzz_runs(*seeds: int) -> Callable[[], None]:
     def run() -> None:
         for seed in seeds:
-            play(make_storm(seed))
+            play(make_fuzz_run(seed))
 
     return run

@@ -16,6 +16,7 @@ from tests.sim.checks.mutations import (
     acts_on_the_replay,
     answers_barriers_at_once,
     answers_leases_unconfirmed,
+    arms_no_watchdog,
     believes_devices_that_fail,
     boots_over_what_was_said,
     commits_alone,
@@ -23,28 +24,27 @@ from tests.sim.checks.mutations import (
     counts_leases_from_the_answer,
     ends_leases_early,
     exports_before_the_unit_is_up,
-    feeds_a_fuse_that_is_not_lit_for_the_lease,
     forgets_that_a_grant_exists,
-    forgets_the_revision_of_a_wish,
+    forgets_the_revision_of_a_request,
     gives_turns_back_unused,
     judges_before_it_knows,
     keeps_grants_over_a_reboot,
-    lights_no_fuse,
     never_stops_bound_units,
     opens_gates_before_providers_are_up,
+    pings_a_watchdog_that_does_not_cover_the_lease,
     releases_before_the_cgroup_is_empty,
+    request_for_one_alone,
     serves_barriers_without_waiting,
     starts_beside_what_conflicts,
     starts_nothing,
     syncs_nothing,
     takes_any_instance_for_enough,
-    takes_every_stop_for_a_wish,
+    takes_every_stop_for_a_request,
     takes_providers_for_up,
     takes_suspicion_for_a_proof,
     waits_for_no_earlier_start,
     waits_for_no_later_stop,
     waits_for_no_turn,
-    wish_for_one_alone,
 )
 from tests.sim.checks.scenarios import (
     Patch,
@@ -52,12 +52,14 @@ from tests.sim.checks.scenarios import (
     boot_after_a_stop,
     crash_of_a_provider,
     device_fails,
+    fuzz_runs,
     holder_is_cut_off,
     holder_is_cut_off_while_it_stops_slowly,
     leader_stands_still,
     one_after_the_other,
     power_loss_of_a_provider,
     reboots_of_a_node_that_lost_its_unit,
+    request_in_a_minority,
     start_after_a_crash,
     start_and_stop,
     start_and_stop_with_a_choice,
@@ -69,10 +71,8 @@ from tests.sim.checks.scenarios import (
     stop_while_the_agent_starts,
     stop_with_processes_left,
     stop_without_a_quorum_that_others_overtake,
-    storms,
     two_that_take_turns,
     web_on_b_and_db_on_a,
-    wish_in_a_minority,
 )
 
 
@@ -103,14 +103,14 @@ from tests.sim.checks.scenarios import (
         (counts_a_silent_node_as_stopped, holder_is_cut_off, "I2 grant"),
         (answers_leases_unconfirmed, leader_stands_still, "lease: . of term"),
         (counts_leases_from_the_answer, start_and_stop, "lease: that of"),
-        (lights_no_fuse, start_and_stop, "I2 fuse"),
-        (feeds_a_fuse_that_is_not_lit_for_the_lease, start_and_stop, "I2 fuse"),
+        (arms_no_watchdog, start_and_stop, "I2 fuse"),
+        (pings_a_watchdog_that_does_not_cover_the_lease, start_and_stop, "I2 fuse"),
         (believes_devices_that_fail, device_fails, "I2 grant"),
-        (forgets_the_revision_of_a_wish, stop_without_a_quorum_that_others_overtake, "wish: what was"),
+        (forgets_the_revision_of_a_request, stop_without_a_quorum_that_others_overtake, "wish: what was"),
         (boots_over_what_was_said, boot_after_a_stop, "wish: a boot"),
-        (takes_every_stop_for_a_wish, stop_with_processes_left, "wish: nobody"),
+        (takes_every_stop_for_a_request, stop_with_processes_left, "wish: nobody"),
         (syncs_nothing, start_and_stop, "I7 minority"),
-        (commits_alone, wish_in_a_minority, "I7 minority"),
+        (commits_alone, request_in_a_minority, "I7 minority"),
         (takes_suspicion_for_a_proof, a_holder_whose_agent_is_frozen, "I[12] "),
     ],
 )
@@ -132,7 +132,7 @@ def test_an_engine_that_judges_before_it_knows_loses_a_stop(monkeypatch: Patch) 
 def test_an_engine_that_acts_on_the_replay_is_caught(monkeypatch: Patch) -> None:
     acts_on_the_replay(monkeypatch)
     with pytest.raises(AssertionError, match=r"^I\d|runs on .* granted to"):
-        storms(*range(190, 225))()
+        fuzz_runs(*range(190, 225))()
 
 
 def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_power() -> None:
@@ -201,11 +201,13 @@ def test_an_engine_that_does_nothing_is_caught(monkeypatch: Patch) -> None:
 
 
 @pytest.mark.parametrize("is_late", [True, False])
-def test_only_a_provider_that_came_after_the_wish_need_not_start(monkeypatch: Patch, is_late: bool) -> None:
+def test_only_a_provider_that_came_after_the_request_need_not_start(
+    monkeypatch: Patch, is_late: bool
+) -> None:
     db, web = on("db", "a"), on("web", "b", requires="db", after="db")
     world = cluster(web) if is_late else cluster(db, web)
     world.run(3 * SEC)
-    monkeypatch.setattr(ClusterState, "_wish", wish_for_one_alone)
+    monkeypatch.setattr(ClusterState, "_set_desired", request_for_one_alone)
     world.synodctl("c", StartUnits(unit=u("web"), is_waiting=False))
     world.run(5 * SEC)
     for machine in world.machines.values():

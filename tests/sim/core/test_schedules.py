@@ -7,24 +7,24 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.engine.jobs.stop import Holds
+from synod.engine.jobs.stop import StopRequests
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.sim import fuzz
-from synod.sim.core.schedules import choose, endure, name_storm, parse_numbers
+from synod.sim.core.schedules import choose, endure, name_fuzz_run, parse_numbers
 from synod.sim.log import fuzz as log
 
 
 @given(st.sets(st.integers(0, 200)))
 def test_numbers_are_read_as_they_are_written(numbers: set[int]) -> None:
-    command = name_storm("synod.sim", 7, sorted(numbers))
+    command = name_fuzz_run("synod.sim", 7, sorted(numbers))
     assert parse_numbers(command.split()[-1]) == tuple(sorted(numbers))
 
 
 def test_who_is_left_out_takes_its_time() -> None:
-    deeds = log.make_storm(1).deeds[:5]
-    waits = [wait for wait, _ in choose(deeds, [1, 4])]
-    assert waits == [sum(deed.after_usec for deed in part) for part in (deeds[:2], deeds[2:])]
-    assert [deed for _, deed in choose(deeds, None)] == deeds
+    faults = log.make_fuzz_run(1).faults[:5]
+    waits = [wait for wait, _ in choose(faults, [1, 4])]
+    assert waits == [sum(fault.after_usec for fault in part) for part in (faults[:2], faults[2:])]
+    assert [fault for _, fault in choose(faults, None)] == faults
 
 
 def numbers_in(error: pytest.ExceptionInfo[AssertionError], module: str) -> tuple[int, ...]:
@@ -33,32 +33,32 @@ def numbers_in(error: pytest.ExceptionInfo[AssertionError], module: str) -> tupl
     return parse_numbers(found[1])
 
 
-def test_a_storm_over_a_broken_log_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fuzz_run_over_a_broken_log_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(EffectiveRequests, "take", lambda self, req: False)
     with pytest.raises(AssertionError) as whole:
-        log.play(log.make_storm(1))
+        log.play(log.make_fuzz_run(1))
     with pytest.raises(AssertionError) as short:
-        endure(log.make_storm, log.play, 1)
+        endure(log.make_fuzz_run, log.play, 1)
     numbers = numbers_in(short, "synod.sim.log")
     assert len(numbers) < 10
     with pytest.raises(AssertionError) as again:
-        log.play(log.make_storm(1, numbers))
+        log.play(log.make_fuzz_run(1, numbers))
     assert str(again.value) == str(short.value)
     assert str(again.value).partition(":")[0] == str(whole.value).partition(":")[0]
 
 
-def test_a_storm_over_broken_machines_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Holds, "_is_said_here", lambda self, unit, **_: True)
-    monkeypatch.setattr(Holds, "_is_ours", lambda self, unit: False)
+def test_a_fuzz_run_over_broken_machines_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(StopRequests, "_is_said_here", lambda self, unit, **_: True)
+    monkeypatch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
     seed = next(seed for seed in range(40) if fails(seed))
     with pytest.raises(AssertionError, match=r"^wish: nobody") as short:
-        endure(fuzz.make_storm, fuzz.play, seed, tries=20)
-    assert len(numbers_in(short, "synod.sim")) < len(fuzz.make_storm(seed).deeds) / 2
+        endure(fuzz.make_fuzz_run, fuzz.play, seed, tries=20)
+    assert len(numbers_in(short, "synod.sim")) < len(fuzz.make_fuzz_run(seed).faults) / 2
 
 
 def fails(seed: int) -> bool:
     try:
-        fuzz.play(fuzz.make_storm(seed))
+        fuzz.play(fuzz.make_fuzz_run(seed))
     except AssertionError as error:
         return str(error).startswith("wish: nobody")
     return False

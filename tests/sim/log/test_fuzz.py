@@ -5,12 +5,12 @@ import os
 import subprocess
 import sys
 
-from synod.sim.log.fuzz import make_storm, play
+from synod.sim.log.fuzz import make_fuzz_run, play
 
 
-def test_snapshots_are_installed_in_a_good_part_of_the_storms() -> None:
-    storms = [play(make_storm(seed)) for seed in range(60)]
-    assert sum(storm.installed > 0 for storm in storms) > 60 // 6
+def test_snapshots_are_installed_in_a_good_part_of_the_fuzz_runs() -> None:
+    fuzz_runs = [play(make_fuzz_run(seed)) for seed in range(60)]
+    assert sum(fuzz_run.installed > 0 for fuzz_run in fuzz_runs) > 60 // 6
 
 
 def run(*arguments: str, **environment: str) -> "subprocess.CompletedProcess[str]":
@@ -21,21 +21,21 @@ def run(*arguments: str, **environment: str) -> "subprocess.CompletedProcess[str
 
 
 def test_one_seed_is_one_run_whatever_the_hash_seed() -> None:
-    world = play(make_storm(3))
+    world = play(make_fuzz_run(3))
     runs = [run("3", PYTHONHASHSEED=seed) for seed in ("1", "2")]
     assert [result.returncode for result in runs] == [0, 0]
     assert runs[0].stdout == runs[1].stdout
     assert f"seed=3 steps={world.steps} " in runs[0].stdout
     assert runs[0].stdout.endswith(f"trace={world.trace}\n")
     assert world.steps > 300
-    assert world.trace != play(make_storm(4)).trace
+    assert world.trace != play(make_fuzz_run(4)).trace
 
 
 def test_some_deeds_alone_happen_when_they_did() -> None:
-    deeds = make_storm(3).deeds
-    world = play(make_storm(3, [7, 8, 20]))
-    assert world.now > sum(deed.after_usec for deed in deeds[:21])
-    assert len(world.recorder.operations) < len(play(make_storm(3)).recorder.operations)
+    faults = make_fuzz_run(3).faults
+    world = play(make_fuzz_run(3, [7, 8, 20]))
+    assert world.now > sum(fault.after_usec for fault in faults[:21])
+    assert len(world.recorder.operations) < len(play(make_fuzz_run(3)).recorder.operations)
 
 
 def test_a_wrong_call_is_a_usage_error() -> None:

@@ -5,7 +5,7 @@ from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.entries import Entry, HardState
-from synod.sim.core.clock import Clock, Dice
+from synod.sim.core.clock import Clock, Rng
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.network import HEARTBEAT_TIMEOUT_USEC, Network
 
@@ -40,7 +40,7 @@ class Wire:
 
     def __init__(self, seed: int = 0) -> None:
         self.clock = Clock()
-        self.network = Network(self.clock, Dice("wire", seed))
+        self.network = Network(self.clock, Rng("wire", seed))
         self.network.delay_usec = 20 * USEC_PER_MSEC
         self.a, self.b = End(), End()
         self.network.attach(A, self.a)
@@ -203,7 +203,7 @@ def test_an_end_learns_of_a_reset_only_after_what_it_is_doing() -> None:
 
 def test_writes_become_durable_in_order() -> None:
     clock, answers = Clock(), list[tuple[int, str]]()
-    disk = Disk(clock, Dice("disk"))
+    disk = Disk(clock, Rng("disk"))
     for seq in range(1, 6):
         disk.write(write(seq, seq), lambda number, why: answers.append((number, why)))
     assert disk.stored.entries == []
@@ -216,7 +216,7 @@ def test_writes_become_durable_in_order() -> None:
 
 def test_a_write_may_truncate() -> None:
     clock = Clock()
-    disk = Disk(clock, Dice("disk"))
+    disk = Disk(clock, Rng("disk"))
     disk.write(write(1, 1, 4), lambda number, why: None)
     disk.write(write(2, 3, 1, truncate=3), lambda number, why: None)
     run(clock)
@@ -227,7 +227,7 @@ def test_a_crash_keeps_some_beginning_of_what_was_not_synced_and_answers_nothing
     kept = set()
     for seed in range(30):
         clock, answers = Clock(), list[int]()
-        disk = Disk(clock, Dice("disk", seed))
+        disk = Disk(clock, Rng("disk", seed))
         for seq in (1, 2, 3):
             disk.write(write(seq, seq), lambda number, why, answers=answers: answers.append(number))  # type: ignore[misc]
         disk.crash()
@@ -240,7 +240,7 @@ def test_a_crash_keeps_some_beginning_of_what_was_not_synced_and_answers_nothing
 
 def test_a_broken_disk_says_so_and_keeps_nothing_new() -> None:
     clock, answers = Clock(), list[tuple[int, str]]()
-    disk = Disk(clock, Dice("disk"))
+    disk = Disk(clock, Rng("disk"))
     disk.is_broken = True
     disk.write(write(1, 1), lambda number, why: answers.append((number, why)))
     run(clock)
@@ -257,7 +257,7 @@ def test_a_broken_disk_says_so_and_keeps_nothing_new() -> None:
 
 def test_a_wiped_disk_is_empty() -> None:
     clock = Clock()
-    disk = Disk(clock, Dice("disk"))
+    disk = Disk(clock, Rng("disk"))
     disk.write(write(1, 1, 3), lambda number, why: None)
     run(clock)
     assert disk.stored.holds(3, 1)

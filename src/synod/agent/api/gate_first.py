@@ -21,14 +21,14 @@ AGAIN_SEC: Final = 0.05
 """Between two questions while a gate is not heard: it may end without a word."""
 
 
-class Precedence:
+class GateFirst:
     """Holds awaits back; ``gated`` asks PID 1 for the units whose gates have a start job."""
 
     def __init__(
-        self, gated: Callable[[], Awaitable[Collection[UnitName]]], patience_sec: float = GATES_SEC
+        self, gated: Callable[[], Awaitable[Collection[UnitName]]], timeout_sec: float = GATES_SEC
     ) -> None:
         self._gated = gated
-        self._patience_sec = patience_sec
+        self._timeout_sec = timeout_sec
         self._heard: WeakValueDictionary[UnitName, Client] = WeakValueDictionary()
         self._news = asyncio.Event()
         self._line = asyncio.Lock()
@@ -47,7 +47,7 @@ class Precedence:
         """Return when it is an await's turn; also when PID 1 cannot be asked, or the patience is over."""
         self._come = number = self._come + 1
         with contextlib.suppress(TimeoutError, SynodError):
-            async with asyncio.timeout(self._patience_sec), self._line:
+            async with asyncio.timeout(self._timeout_sec), self._line:
                 while self._cleared < number:
                     come = self._come
                     if await self._are_heard(await self._gated()):

@@ -8,10 +8,10 @@ from dataclasses import asdict, replace
 from typing import Final, Protocol
 
 from synod import __version__
-from synod.agent.api.gate_first import Precedence
+from synod.agent.api.gate_first import GateFirst
 from synod.agent.local.control_socket import Client, Json
 from synod.agent.local.jobs import JobRunner
-from synod.agent.member.degraded import Bystander
+from synod.agent.member.degraded import DegradedMode
 from synod.agent.member.runtime import RunningMember
 from synod.base.errors import NoSuchObjectError, NotConfiguredError, NotQuorateError, SynodError, UsageError
 from synod.base.exits import ExitStatus
@@ -19,7 +19,7 @@ from synod.base.ids import NodeName, UnitName, is_node_name, is_ticket_name, is_
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine import status as views
 from synod.engine.protocol import requests
-from synod.engine.protocol.events import Asked, ClientGone
+from synod.engine.protocol.events import ClientGone, RequestReceived
 from synod.model.attributes import check_property
 from synod.model.commands import TicketVerb
 from synod.model.snapshot import encode_state
@@ -38,7 +38,7 @@ class Agent(Protocol):
         """The membership, if there is one."""
 
     @property
-    def bystander(self) -> Bystander | None:
+    def degraded_mode(self) -> DegradedMode | None:
         """What is left of a membership whose memory is lost."""
 
     @property
@@ -74,14 +74,14 @@ class Agent(Protocol):
         """Forget the cluster, soon."""
 
 
-class Answers:
+class Handlers:
     """Routes questions in and answers out."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._leaving: dict[int, None] = {}
         """Clients that are told that this node has left once that is all over."""
-        self._precedence = Precedence(agent.jobs.gated)
+        self._precedence = GateFirst(agent.jobs.gated)
 
     # Answers out, for the node
 
@@ -124,34 +124,34 @@ class Answers:
         member = self._agent.member
         if verb not in WAITER_VERBS or (unit and not is_unit_name(unit)):
             client.answer(2, f"'{verb} {unit}' is not a question of synod-wait")
-        elif self._agent.bystander is not None:
-            self._agent.bystander.answer(client, verb)
+        elif self._agent.degraded_mode is not None:
+            self._agent.degraded_mode.answer(client, verb)
         elif member is None:
             client.answer(0, "this node is not a member of a cluster")
         else:
             request = await self._waiter_request(verb, UnitName(unit))
-            if isinstance(request, requests.Place | requests.Want):
+            if isinstance(request, requests.GateRequest | requests.AwaitRequest):
                 client.hush()
-            if isinstance(request, requests.Place):
+            if isinstance(request, requests.GateRequest):
                 self._precedence.heard(request.unit, client)
-            member.feed(Asked(client=client.number, request=request))
+            member.feed(RequestReceived(client=client.number, request=request))
 
     async def _waiter_request(self, verb: str, unit: UnitName) -> requests.Request:
         match verb:
             case "place":
                 await self._agent.know(unit)
-                return requests.Place(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
+                return requests.GateRequest(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
             case "want":
                 await self._agent.know(unit)
                 self._agent.jobs.glance(mirror_of(unit))  # it has a job: the node need not start it too
                 await self._precedence.give_way()
-                return requests.Want(unit=unit)
+                return requests.AwaitRequest(unit=unit)
             case "release":
                 since = await self._agent.jobs.stopping_since(hold_of(unit))
                 seen = await self._agent.jobs.read_surely(unit)
                 # Older news of the hold would say that it is up, as if it had come up again.
                 await self._agent.jobs.read_surely(hold_of(unit))
-                return requests.ReleaseHold(
+                return requests.HoldRequest(
                     unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
                     since=since,
                 )  # fmt: skip
@@ -168,26 +168,26 @@ class Answers:
         """Take a command of synodctl."""
         await self._agent.begun()
         try:
-            if self._agent.bystander is not None:
-                await self._ask_bystander(self._agent.bystander, client, method, params)
+            if self._agent.degraded_mode is not None:
+                await self._ask_degraded_mode(self._agent.degraded_mode, client, method, params)
             else:
                 await self._method(client, method, params)
         except SynodError as error:
             client.answer(error.exit_status, str(error))
 
-    async def _ask_bystander(
-        self, bystander: Bystander, client: Client, method: str, params: Params
+    async def _ask_degraded_mode(
+        self, degraded_mode: DegradedMode, client: Client, method: str, params: Params
     ) -> None:
         """Let go of a cluster whose log is lost here; all else is refused with the reason."""
         if method == "leave" and params.get("force") is True:
-            await bystander.clear()
+            await degraded_mode.clear()
             self._leaving[client.number] = None
             self._agent.forget()
         elif method == "status":
-            data: Json = {"member": False, "trouble": bystander.reason, "version": __version__}
-            client.answer(NotConfiguredError.exit_status, bystander.reason, data)
+            data: Json = {"member": False, "trouble": degraded_mode.reason, "version": __version__}
+            client.answer(NotConfiguredError.exit_status, degraded_mode.reason, data)
         else:
-            raise NotConfiguredError(bystander.reason)
+            raise NotConfiguredError(degraded_mode.reason)
 
     async def _method(self, client: Client, method: str, params: Params) -> None:
         match method:
@@ -218,14 +218,14 @@ class Answers:
             case "migrate-log":
                 member = self._agent.require_member()
                 move = requests.MoveLog(successor=await member.require_ready_to_move())
-                member.feed(Asked(client=client.number, request=move))
+                member.feed(RequestReceived(client=client.number, request=move))
             case _:
                 member = self._agent.require_member()
                 if method == "start":
                     await self._agent.know(_unit(params))
                 elif method == "leave":
                     self._leaving[client.number] = None
-                member.feed(Asked(client=client.number, request=_request(method, params)))
+                member.feed(RequestReceived(client=client.number, request=_request(method, params)))
 
     async def _rehearse(self, member: RunningMember, method: str, params: Params) -> Json:
         """Give the state away to be planned on, and what is known here of some units; or let files count."""
@@ -236,11 +236,11 @@ class Answers:
             known = {unit: await self._agent.jobs.times(unit) for unit in _units(params)}
             return {unit: asdict(times) for unit, times in known.items() if times is not None}
         node = member.node
-        if not node.ledger.quorate:
+        if not node.log_core.quorate:
             raise NotQuorateError("no majority of voters answers; nothing can be planned")
         units = _units(params)
         active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_surely(unit)).is_up]
-        return {"node": node.desk.me, "image": _image(node.state), "active": active}
+        return {"node": node.view.me, "image": _image(node.state), "active": active}
 
     async def _view(self, client: Client, member: RunningMember, method: str, params: Params) -> None:
         node = member.node
@@ -292,7 +292,7 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
         case "confirm-off":
             return requests.ConfirmOff(node=_node(params))
         case "set-attribute":
-            return requests.SayAttribute(
+            return requests.AttributeRequest(
                 node=_node(params), name=_text(params, "name"), value=_optional(params, "value") or ""
             )
         case "pause" | "resume":
@@ -301,7 +301,7 @@ def _request(method: str, params: Params) -> requests.Request:  # noqa: C901 (a 
             return _property(_text(params, "name"), _optional(params, "value") or "")
         case "ticket":
             now_usec = int(time.time() * USEC_PER_SEC)
-            return requests.SayTicket(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
+            return requests.TicketRequest(ticket=_ticket(params), verb=_verb(params), at_usec=now_usec)
         case "leave":
             return requests.Leave(is_forced=params.get("force") is True)
         case "remove":
@@ -349,12 +349,12 @@ def _node(params: Params) -> NodeName:
     return NodeName(text)
 
 
-def _property(name: str, value: str) -> requests.SayProperty:
+def _property(name: str, value: str) -> requests.PropertyRequest:
     try:
         check_property(name, value)
     except ValueError as error:
         raise UsageError(str(error)) from None
-    return requests.SayProperty(name=name, value=value)
+    return requests.PropertyRequest(name=name, value=value)
 
 
 def _ticket(params: Params) -> str:

@@ -22,7 +22,7 @@ from synod.host.systemd.manager import Manager
 _logger: Final = logging.getLogger(__name__)
 
 
-class Doorman:
+class ActivationFilter:
     """Carries out TurnAway."""
 
     def __init__(self, activation: Activation, manager: Manager, journal: Journal) -> None:

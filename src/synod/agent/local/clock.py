@@ -37,7 +37,7 @@ def boot_id(soft_reboots: int = 0) -> str:
     return f"{text}.{soft_reboots}"
 
 
-class Nap:
+class CoalescedTimer:
     """Of one task, again and again; ``seconds`` is the longest."""
 
     def __init__(self, seconds: float) -> None:

@@ -18,7 +18,7 @@ from synod.base.messages import MessageId
 from synod.config.fence import load_fence
 from synod.engine.protocol.events import DevicesLoaded, Event, FenceReported
 from synod.host.fence.agent import Confirmed
-from synod.host.fence.registry import FenceRegister
+from synod.host.fence.registry import FenceRegistry
 from synod.host.journal import Journal, Priority
 
 CHECK_SEC: Final = 300.0
@@ -35,7 +35,7 @@ class Fencer:
         self._feed = feed
         self._journal = journal
         config = load_fence(root)
-        self._register = FenceRegister(config)
+        self._register = FenceRegistry(config)
         self._targets: tuple[NodeName, ...] | None = None
         self._verdicts: dict[NodeName, str] = {}
         """What keeps a node from being fenced, as its device last said; empty when nothing does."""

@@ -14,9 +14,9 @@ from synod.agent.local.clock import from_monotonic
 from synod.base.errors import IndefiniteError, SynodError
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.fencing.watchdog import FUSE
-from synod.engine.protocol.effects import Look, RunJob
-from synod.engine.protocol.events import Event, JobDone, Looked, UnitSeen
+from synod.engine.fencing.watchdog import WATCHDOG
+from synod.engine.protocol.effects import RefreshUnit, RunJob
+from synod.engine.protocol.events import Event, JobDone, UnitObserved, UnitRefreshed
 from synod.host.systemd.bus import NotConnectedError
 from synod.host.systemd.cgroup import is_populated
 from synod.host.systemd.durations import durations
@@ -34,7 +34,7 @@ PREPARED_SEC: Final = 60.0
 """How long a unit that waits for others stays loaded."""
 PREPARED_MAX: Final = 100
 """How many are kept so: PID 1 has 512 match rules at dbus-daemon, and needs one for each."""
-_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", FUSE)
+_URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", WATCHDOG)
 
 
 def local_unit(state: UnitState) -> LocalUnit:
@@ -75,7 +75,7 @@ class JobRunner:
         """Start a job; JobDone follows."""
         self._spawn(self._run(effect))
 
-    def look(self, effect: Look) -> None:
+    def refresh(self, effect: RefreshUnit) -> None:
         """Read a unit, from now on; Looked follows, however long PID 1 cannot be asked."""
         self._spawn(self._look(effect))
 
@@ -102,8 +102,8 @@ class JobRunner:
         if self._prepared.get(unit) is started:
             del self._prepared[unit]
 
-    async def _look(self, effect: Look) -> None:
-        self._feed(Looked(look=effect.look, unit=await self.read_surely(effect.unit)))
+    async def _look(self, effect: RefreshUnit) -> None:
+        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=await self.read_surely(effect.unit)))
 
     def _spawn(self, work: Coroutine[object, object, object]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -113,7 +113,7 @@ class JobRunner:
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
         unit = await self.read(effect.unit)
-        if effect.unit in self._prepared:  # not before: dependants wait for that read
+        if effect.unit in self._prepared:  # not before: dependents wait for that read
             self._prepared.pop(effect.unit).set()
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
 
@@ -195,7 +195,7 @@ class JobRunner:
         """Pass on what a signal brought."""
         unit = local_unit(state)
         self.linger(unit)
-        self._feed(UnitSeen(unit=unit))
+        self._feed(UnitObserved(unit=unit))
 
     def linger(self, unit: LocalUnit) -> None:
         """Look again until the processes of a unit that is down are gone."""
@@ -206,4 +206,4 @@ class JobRunner:
     async def _linger(self, unit: UnitName) -> None:
         await asyncio.sleep(RECHECK_SEC)
         del self._lingering[unit]
-        self._feed(UnitSeen(unit=await self.read(unit)))
+        self._feed(UnitObserved(unit=await self.read(unit)))

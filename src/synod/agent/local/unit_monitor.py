@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from synod.agent.local.activation import Doorman
+from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.jobs import JobRunner
 from synod.agent.local.linter import lint
 from synod.base.errors import SynodError
@@ -27,7 +27,7 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.config.load import host_below, parse_unit
 from synod.config.schema import LEASE_MAX
 from synod.config.specifiers import Host, split_name
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import BootOver, Event, GateQueued, JobDropped, ShutdownBegun, SpecsLoaded
 from synod.host.generated import Generated
 from synod.host.journal import Journal, Priority
@@ -39,7 +39,7 @@ from synod.host.systemd.manager import Manager
 from synod.host.systemd.unitstate import UnitState
 from synod.log.runtime.clock import now
 from synod.model.spec import UnitSpec
-from synod.model.unit_state import LocalUnit, bound_of, due_of, hold_of, mirror_of, subject_of
+from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of, subject_of
 
 MARGIN: Final = 3
 """How many reloads have to fit into a lease."""
@@ -87,7 +87,7 @@ class Reloads:
             )
 
 
-class Surroundings:
+class UnitMonitor:
     """Observes PID 1 and keeps the node informed."""
 
     def __init__(
@@ -101,7 +101,7 @@ class Surroundings:
         reloads: Reloads,
     ) -> None:
         self.manager = Manager(bus, self)
-        self.doorman = Doorman(Activation(bus), self.manager, journal)
+        self.activation_filter = ActivationFilter(Activation(bus), self.manager, journal)
         self.jobs = JobRunner(self.manager, feed)
         self._generated = generated
         self._gate_files = gate_files
@@ -205,8 +205,8 @@ class Surroundings:
         """
         await self._reread.wait()
         # A fuse that the last agent has left burning does not wait until a thousand annotations are read.
-        self._watched[FUSE] = None
-        self.manager.watch(FUSE)
+        self._watched[WATCHDOG] = None
+        self.manager.watch(WATCHDOG)
         while True:
             self._reread.clear()
             try:
@@ -231,12 +231,12 @@ class Surroundings:
         if check.restored or check.ungated:
             names = ", ".join((*check.restored, *check.ungated))
             text = f"The generator left {names} without a gate; its last good drop-ins are back in place."
-            self._journal.send(text, priority=Priority.ERR, message_id=MessageId.BACKSTOP_REPAIRED)
+            self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
         specs = await self._specs()
         exclusive = [spec.unit for spec in specs if spec.is_exclusive]
         # For 1,000 new units the disk takes seconds: on the loop they would cost this node its lease.
-        backstops = await asyncio.to_thread(self._generated.set_backstops, exclusive)
-        if check.needs_reload or backstops.removed:
+        fallbacks = await asyncio.to_thread(self._generated.set_fallbacks, exclusive)
+        if check.needs_reload or fallbacks.removed:
             await self.manager.daemon_reload()
         self._watch(specs)
         self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units()))
@@ -295,10 +295,16 @@ class Surroundings:
 
     def _watch(self, specs: list[UnitSpec]) -> None:
         self._is_about_to_watch = False
-        wanted: dict[UnitName, None] = {FUSE: None}
+        wanted: dict[UnitName, None] = {WATCHDOG: None}
         for spec in specs:
             wanted |= dict.fromkeys(
-                (spec.unit, hold_of(spec.unit), due_of(spec.unit), mirror_of(spec.unit), bound_of(spec.unit))
+                (
+                    spec.unit,
+                    hold_of(spec.unit),
+                    pending_of(spec.unit),
+                    mirror_of(spec.unit),
+                    bound_of(spec.unit),
+                )
             )
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))

@@ -27,7 +27,7 @@ from typing import Final
 
 from synod.base.errors import SynodError
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.host.fence.process import Ended, run
 from synod.host.notify import pass_barrier, send_watchdog
 from synod.host.systemd.manager import Manager
@@ -41,7 +41,7 @@ RB_AUTOBOOT: Final = 0x01234567
 
 _logger: Final = logging.getLogger(__name__)
 NOTIFY_SOCKET: Final = Path("/run/systemd/notify")
-SYSTEMCTL: Final = ("/usr/bin/systemctl", "show", "--property=MainPID", "--value", FUSE)
+SYSTEMCTL: Final = ("/usr/bin/systemctl", "show", "--property=MainPID", "--value", WATCHDOG)
 BUS_SEC: Final = 0.08
 """How long the bus may take before PID 1 is asked without it."""
 SYSTEMCTL_SEC: Final = 2.0
@@ -63,7 +63,7 @@ def reset_machine() -> None:
     ctypes.CDLL(None).reboot(RB_AUTOBOOT)
 
 
-class Backstop:
+class WatchdogFallback:
     """Follows the one process of the fuse from feed to feed."""
 
     def __init__(self, reset: Callable[[], None] = reset_machine, overdue_sec: float = OVERDUE_SEC) -> None:
@@ -117,20 +117,20 @@ class Backstop:
             self._reset()
 
 
-class FuseFeeder:
+class WatchdogPinger:
     """Keeps the end of the fuse at that of the lease."""
 
     def __init__(
         self,
         manager: Manager,
-        backstop: Backstop,
+        fallback: WatchdogFallback,
         path: Path = NOTIFY_SOCKET,
         systemctl: Sequence[str] = SYSTEMCTL,
     ) -> None:
         self._manager = manager
         self._path = path
         self._systemctl = systemctl
-        self._backstop = backstop
+        self._fallback = fallback
         self._asked: asyncio.Task[None] | None = None
         """The last question on the bus."""
         self._feeds = 0
@@ -150,12 +150,12 @@ class FuseFeeder:
             self._question()
 
     async def _feed(self) -> None:
-        pid = self._backstop.pid or await self._find_process()
-        while pid and pid == self._backstop.pid and now() < self._until:
+        pid = self._fallback.pid or await self._find_process()
+        while pid and pid == self._fallback.pid and now() < self._until:
             if await self._is_reading():
                 span = Usec(self._until - now())
                 if send_watchdog(self._path, pid, span):
-                    self._backstop.fed(pid, span / USEC_PER_SEC)
+                    self._fallback.fed(pid, span / USEC_PER_SEC)
                     return
             await asyncio.sleep(RETRY_SEC)
 
@@ -169,11 +169,11 @@ class FuseFeeder:
     async def _find_process(self) -> int:
         """Ask PID 1 for the process of the fuse, on the bus if that answers; 0 when none is known."""
         await asyncio.wait((self._question(),), timeout=BUS_SEC)
-        if self._feeds and not self._backstop.pid:
+        if self._feeds and not self._fallback.pid:
             with contextlib.suppress(OSError, ValueError):
                 ended = await run(self._systemctl, stdin="", environment={}, seconds=SYSTEMCTL_SEC)
                 self._note(int(ended.stdout) if isinstance(ended, Ended) else 0)
-        return self._backstop.pid
+        return self._fallback.pid
 
     def _question(self) -> asyncio.Task[None]:
         if self._asked is None or self._asked.done():
@@ -182,10 +182,10 @@ class FuseFeeder:
 
     async def _ask_bus(self) -> None:
         with contextlib.suppress(SynodError):
-            self._note(await self._manager.main_pid(FUSE))
+            self._note(await self._manager.main_pid(WATCHDOG))
             self._feeds = 0
 
     def _note(self, pid: int) -> None:
         """Take an answer, unless the process is known: a late one may tell of an earlier fuse."""
-        if pid and not self._backstop.pid:
-            self._backstop.follow(pid)
+        if pid and not self._fallback.pid:
+            self._fallback.follow(pid)

@@ -19,7 +19,7 @@ from synod.agent.local.jobs import RECHECK_SEC, JobRunner
 from synod.base.errors import SynodError, TimedOutError
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import Event, SpecsLoaded
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
@@ -30,7 +30,7 @@ STOP_SEC: Final = 300.0
 _logger = logging.getLogger(__name__)
 
 
-class Bystander:
+class DegradedMode:
     """Looks after what runs here until the administrator decides."""
 
     def __init__(self, reason: str, gate_files: GateFiles, manager: Manager, jobs: JobRunner) -> None:
@@ -59,7 +59,7 @@ class Bystander:
 
     async def yield_lease(self) -> None:
         """Stop exclusive units if the fuse burns for them."""
-        if (await self._jobs.read_surely(FUSE)).active != "active":
+        if (await self._jobs.read_surely(WATCHDOG)).active != "active":
             return
         try:
             await self.clear()
@@ -77,7 +77,7 @@ class Bystander:
                     tasks.create_task(self._stop(unit))
         except TimeoutError:
             raise TimedOutError("this node's units did not stop in time; it has not left") from None
-        await self._manager.stop_unit(FUSE, urgent=True)
+        await self._manager.stop_unit(WATCHDOG, urgent=True)
 
     async def _stop(self, unit: UnitName) -> None:
         """Close the gate, then stop the unit until nothing of it is left (safety rule 2.2)."""

@@ -14,7 +14,7 @@ from synod.base.errors import RefusedError, UsageError
 from synod.base.ids import NodeName, is_node_name
 from synod.engine.protocol.requests import Admit
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import RoleWish
+from synod.model.commands import RequestedRole
 from synod.net.authority import (
     Authority,
     cluster_of,
@@ -24,15 +24,15 @@ from synod.net.authority import (
     fingerprint,
     issue,
 )
-from synod.net.join import JoinReply, JoinRequest, Wish, join
+from synod.net.join import JoinParameters, JoinReply, JoinRequest, join
 from synod.net.join import Member as WireMember
 from synod.net.keychain import found_keys
 from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save_identity
 from synod.net.tokens import hash_secret, parse_token
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
-_ROLES: Final = {"": RoleWish.AUTOMATIC, "automatic": RoleWish.AUTOMATIC, "voter": RoleWish.VOTER,
-                 "satellite": RoleWish.SATELLITE, "witness": RoleWish.WITNESS}  # fmt: skip
+_ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMATIC, "voter": RequestedRole.VOTER,
+                 "satellite": RequestedRole.SATELLITE, "witness": RequestedRole.WITNESS}  # fmt: skip
 FOUNDER_NOTE: Final = (
     "Failover needs three nodes, or two and a third with --role witness, or two with fence devices for "
     "each other: two alone cannot tell a lost node from a broken link."
@@ -84,7 +84,7 @@ async def ask_in(
         token_id=token.id, secret=token.secret, node=node, request_pem=create_request(node, key),
         address=address, port=own_port, role="" if role == "automatic" else role, log=log,
     )  # fmt: skip
-    reply = await join(host, port, Wish(token=token, request=request, key_pem=key))
+    reply = await join(host, port, JoinParameters(token=token, request=request, key_pem=key))
     return _keep(files, node, reply, key, own_port, log)
 
 
@@ -128,7 +128,7 @@ class Admitter(Protocol):
         """List all members, the new one included."""
 
 
-class Doorkeeper:
+class JoinAuthorizer:
     """Lets nodes in: issues the certificate, and spends the token through the log."""
 
     def __init__(self, files: MembershipFiles, membership: Membership, admit: Admitter) -> None:
@@ -159,7 +159,7 @@ class Doorkeeper:
             role=_ROLES[request.role],
         )  # fmt: skip
         await self._admit.admit(admit)
-        may_vote = admit.role in (RoleWish.AUTOMATIC, RoleWish.VOTER)
+        may_vote = admit.role in (RequestedRole.AUTOMATIC, RequestedRole.VOTER)
         reply = JoinReply(
             certificate_pem=certificate, authority_pem=authority.certificate_pem,
             authority_key_pem=authority.key_pem if may_vote else None, role=admit.role.value,
@@ -181,7 +181,7 @@ def note_of_join(membership: Membership, role: str) -> str:
     """Return what a node that has joined is told; mostly nothing."""
     if len(membership.members) != PAIR:
         return ""
-    return WITNESS_NOTE if role == RoleWish.WITNESS else PAIR_NOTE
+    return WITNESS_NOTE if role == RequestedRole.WITNESS else PAIR_NOTE
 
 
 def own_address(towards: str | None) -> str:

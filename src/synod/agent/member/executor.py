@@ -4,10 +4,10 @@
 from collections.abc import Callable
 from typing import Protocol, assert_never
 
-from synod.agent.local.activation import Doorman
+from synod.agent.local.activation import ActivationFilter
 from synod.agent.local.fencer import Fencer
 from synod.agent.local.jobs import JobRunner
-from synod.agent.local.watchdog import FuseFeeder
+from synod.agent.local.watchdog import WatchdogPinger
 from synod.agent.member.log_backend import Log
 from synod.agent.member.streams import Streams
 from synod.base.ids import NodeName
@@ -31,7 +31,7 @@ class Clients(Protocol):
         """Give more time."""
 
 
-class Performer:
+class Executor:
     """Carries out what one node asks for."""
 
     def __init__(
@@ -45,8 +45,8 @@ class Performer:
         gate_files: GateFiles,
         journal: Journal,
         clients: Clients,
-        doorman: Doorman,
-        fuse: FuseFeeder,
+        activation_filter: ActivationFilter,
+        watchdog: WatchdogPinger,
         fencer: Fencer,
         left: Callable[[], None],
         log_closed: Callable[[effects.LogClosed], None],
@@ -59,8 +59,8 @@ class Performer:
         self._gate_files = gate_files
         self._journal = journal
         self._clients = clients
-        self._doorman = doorman
-        self._fuse = fuse
+        self._activation_filter = activation_filter
+        self._watchdog = watchdog
         self._fencer = fencer
         self._left = left
         self._log_closed = log_closed
@@ -80,12 +80,12 @@ class Performer:
                 self._jobs.run(effect)
             case effects.Prepare(unit=unit):
                 self._jobs.prepare(unit)
-            case effects.Look():
-                self._jobs.look(effect)
+            case effects.RefreshUnit():
+                self._jobs.refresh(effect)
             case effects.Reply(client=client, status=status, text=text):
                 self._clients.answer(client, status, text)
             case effects.TurnAway():
-                self._doorman.turn_away(effect)
+                self._activation_filter.turn_away(effect)
             case effects.ShowStatus(client=client, text=text):
                 self._clients.status(client, text)
             case effects.Extend(client=client, span=span):
@@ -96,8 +96,8 @@ class Performer:
                 self._left()
             case effects.LogClosed():
                 self._log_closed(effect)
-            case effects.FeedFuse(until=until):
-                self._fuse.feed(until)
+            case effects.PingWatchdog(until=until):
+                self._watchdog.feed(until)
             case effects.Fence(order=order, target=target):
                 self._fencer.fence(order, target)
             case _:
@@ -111,10 +111,10 @@ class Performer:
         | effects.RemoveUp
         | effects.MarkStop
         | effects.UnmarkStop
-        | effects.WriteMemo
+        | effects.WriteSavedState
         | effects.WriteLease
         | effects.RemoveLease
-        | effects.Reincarnated,
+        | effects.WriteIncarnation,
     ) -> None:
         match effect:
             case effects.WriteGrant(unit=unit, instance=instance, epoch=epoch, source=source):
@@ -132,13 +132,13 @@ class Performer:
                 self._gate_files.mark_stop(unit)
             case effects.UnmarkStop(unit=unit):
                 self._gate_files.unmark_stop(unit)
-            case effects.WriteMemo(unit=unit, memo=memo):
-                self._gate_files.write_memo(unit, memo)
+            case effects.WriteSavedState(unit=unit, saved_state=saved_state):
+                self._gate_files.write_saved_state(unit, saved_state)
             case effects.WriteLease():
                 self._gate_files.write_lease()
             case effects.RemoveLease():
                 self._gate_files.remove_lease()
-            case effects.Reincarnated(boot=boot):
+            case effects.WriteIncarnation(boot=boot):
                 self._boot = boot
                 self._gate_files.write_incarnation(boot)
             case _:

@@ -60,7 +60,7 @@ Heard = Callable[[NodeName], float | None]
 UNKNOWN: Final = "unknown"
 
 
-class KeyBearer:
+class GossipKeyring:
     """What seals and opens this node's packets."""
 
     def __init__(self, node: NodeName, keys: Keychain, offer: Offer) -> None:
@@ -111,14 +111,14 @@ class KeyBearer:
         self.opener.set_keyring(self._keys.keyring)
 
 
-class Gossiper:
+class GossipService:
     """One node's gossip, from start() to stop()."""
 
     def __init__(
         self,
         *,
         node: NodeName,
-        keys: KeyBearer,
+        keys: GossipKeyring,
         heard: Heard,
         feed: Callable[[NodeEvent], None],
         journal: Journal,
@@ -204,7 +204,7 @@ class Gossiper:
 
     def own_link_changed(self, is_up: bool) -> None:
         """Accuse nobody while this node's own link is down."""
-        self._step(events.OwnLink(is_up=is_up))
+        self._step(events.LinkMonitor(is_up=is_up))
         self._feed(OwnLinkChanged(is_up=is_up))
 
     # The core
@@ -261,7 +261,7 @@ class Gossiper:
                 _logger.info("Gossip holds '%s' %s%s.", peer, status.value, said)
             case effects.Refuted(accuser=accuser):
                 _logger.info("'%s' missed this node, and is told that it is there.", accuser)
-            case effects.StoodStill(span=span):
+            case effects.NodeStalled(span=span):
                 _logger.info("This agent stood still for %.1f s.", span / USEC_PER_SEC)
             case effects.DatagramsBlocked(peer=peer, is_blocked=is_blocked):
                 self._report_blocked(peer, is_blocked=is_blocked)

@@ -27,13 +27,13 @@ _HEAD_START_SEC: Final = 3.0
 _logger = logging.getLogger(__name__)
 
 
-class OwnLink:
+class LinkMonitor:
     """Watches the interface that has an address."""
 
     def __init__(self, address: str, changed: Callable[[bool], None]) -> None:
         self._address = address
         self._changed = changed
-        self._stirred = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._was_seen = False
         self._is_up = True
 
@@ -51,14 +51,14 @@ class OwnLink:
             try:
                 await asyncio.sleep(_HEAD_START_SEC)
                 while True:
-                    self._stirred.clear()
+                    self._wakeup.clear()
                     await self._look()
-                    await self._stirred.wait()
+                    await self._wakeup.wait()
             finally:
                 loop.remove_reader(kernel)
 
     def _stir(self, kernel: socket.socket) -> None:
-        self._stirred.set()
+        self._wakeup.set()
         try:
             while kernel.recv(_BYTES_MAX):
                 pass

@@ -31,7 +31,7 @@ from synod.engine.protocol.effects import LogClosed
 from synod.log.etcd.keys import Anchor, Keys, encode_value, end_of
 from synod.log.etcd.requests import TXN, Json, is_created_at, put, read, txn
 from synod.log.etcd.responses import Answer, read_answer
-from synod.log.etcd.timing import PART_BYTES_MAX, PATIENCE_USEC
+from synod.log.etcd.timing import PART_BYTES_MAX, TIMEOUT_USEC
 from synod.log.protocol.effects import Ask, Persist
 from synod.log.protocol.entries import HardState
 from synod.log.protocol.events import Answered, Outcome
@@ -63,7 +63,7 @@ class Etcd:
         answer: asyncio.Future[Answered] = asyncio.get_running_loop().create_future()
         self._waiting[self._count] = answer
         question = txn(*then, when=when)
-        self._gateway.ask(Ask(call=self._count, path=TXN, body=question, patience=PATIENCE_USEC))
+        self._gateway.ask(Ask(call=self._count, path=TXN, body=question, timeout_usec=TIMEOUT_USEC))
         answered = await answer
         if answered.status is not Outcome.DONE:
             raise NotQuorateError(f"etcd: {answered.body.get('message')}")

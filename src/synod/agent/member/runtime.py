@@ -8,14 +8,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from synod.agent.local.clock import Nap
+from synod.agent.local.clock import CoalescedTimer
 from synod.agent.local.fencer import Fencer
-from synod.agent.local.unit_monitor import Surroundings
-from synod.agent.local.watchdog import Backstop, FuseFeeder
-from synod.agent.member.enrollment import Doorkeeper
-from synod.agent.member.executor import Clients, Performer
-from synod.agent.member.gossip import Gossiper, KeyBearer, facts_of_host
-from synod.agent.member.link_monitor import OwnLink
+from synod.agent.local.unit_monitor import UnitMonitor
+from synod.agent.local.watchdog import WatchdogFallback, WatchdogPinger
+from synod.agent.member.enrollment import JoinAuthorizer
+from synod.agent.member.executor import Clients, Executor
+from synod.agent.member.gossip import GossipKeyring, GossipService, facts_of_host
+from synod.agent.member.link_monitor import LinkMonitor
 from synod.agent.member.log_backend import Log
 from synod.agent.member.log_migration import Migration
 from synod.agent.member.membership import Member, Membership, MembershipFiles
@@ -26,7 +26,7 @@ from synod.base.ids import NodeName
 from synod.base.usec import Usec
 from synod.engine.node import Node
 from synod.engine.protocol.effects import Effect
-from synod.engine.protocol.events import Asked, ClientGone, Event, Forged, Tick
+from synod.engine.protocol.events import ClientGone, Event, Forged, RequestReceived, Tick
 from synod.engine.protocol.requests import Admit, Request
 from synod.host.journal import Journal
 from synod.host.runtime_files import GateFiles
@@ -57,7 +57,7 @@ class RunningMember:
         boot: str,
         is_booting: bool,
         gate_files: GateFiles,
-        surroundings: Surroundings,
+        unit_monitor: UnitMonitor,
         journal: Journal,
         clients: Clients,
         left: Callable[[], None],
@@ -67,21 +67,21 @@ class RunningMember:
         """Put it together; what ``log`` says comes by way of feed()."""
         self.membership = membership
         self._files, self._gate_files = files, gate_files
-        self._clients, self._surroundings = clients, surroundings
+        self._clients, self._unit_monitor = clients, unit_monitor
         self._count, self._rows_seen = 0, 0
         self._asked: dict[int, asyncio.Future[tuple[int, str]]] = {}
         self._registered = asyncio.Event()
-        self._files_nap, self._members_nap = Nap(GUARD_SEC), Nap(REFRESH_SEC)
+        self._files_timer, self._members_timer = CoalescedTimer(GUARD_SEC), CoalescedTimer(REFRESH_SEC)
         identity = load_identity(files.keys)
         boot = gate_files.incarnation(boot)
         self._log, self._migration = log, migration
         self.node = node = self._make_node(boot, gate_files, is_booting=is_booting)
-        join = JoinService(identity.authority_pem, Doorkeeper(files, membership, self).authorize)
+        join = JoinService(identity.authority_pem, JoinAuthorizer(files, membership, self).authorize)
         others = tuple(member for member in membership.members if member.name != membership.node)
-        self._streams = Streams(identity, others, join, self.feed, lambda: not node.desk.is_registered)
+        self._streams = Streams(identity, others, join, self.feed, lambda: not node.view.is_registered)
         keychain = Keychain(files.keys, membership.cluster_id)
-        self._keys = KeyBearer(membership.node, keychain, self._streams.offer_keys)
-        self._gossiper = Gossiper(
+        self._keys = GossipKeyring(membership.node, keychain, self._streams.offer_keys)
+        self._gossip_service = GossipService(
             node=membership.node,
             keys=self._keys,
             heard=self._streams.heard,
@@ -89,25 +89,25 @@ class RunningMember:
             journal=journal,
             facts=facts_of_host(),
         )
-        self._streams.watch = self._gossiper
-        self._own_link = OwnLink(membership.address, self._gossiper.own_link_changed)
+        self._streams.watch = self._gossip_service
+        self._own_link = LinkMonitor(membership.address, self._gossip_service.own_link_changed)
         self._fencer = Fencer(self.feed, journal)
-        performer = Performer(
+        executor = Executor(
             node=membership.node,
             boot=boot,
             log=log,
             streams=self._streams,
-            jobs=surroundings.jobs,
+            jobs=unit_monitor.jobs,
             gate_files=gate_files,
             journal=journal,
             clients=self,
-            doorman=surroundings.doorman,
-            fuse=FuseFeeder(surroundings.manager, Backstop()),
+            activation_filter=unit_monitor.activation_filter,
+            watchdog=WatchdogPinger(unit_monitor.manager, WatchdogFallback()),
             fencer=self._fencer,
             left=left,
             log_closed=migration.closed,
         )
-        self._host = Host[Event, Effect](node, performer.perform, Tick())
+        self._host = Host[Event, Effect](node, executor.perform, Tick())
         self._tasks: list[asyncio.Task[None]] = []
 
     def _make_node(self, boot: str, gate_files: GateFiles, *, is_booting: bool) -> Node:
@@ -121,18 +121,18 @@ class RunningMember:
             name=self.membership.node,
             boot=boot,
             agent=now(),
-            ledger=self._log.core,
+            log_core=self._log.core,
             lease=self._log.lease,
             is_booting=is_booting,
             gates={unit: one.epoch for unit, one in grants.items() if one and one.incarnation == boot},
             up_files=gate_files.up_units(),
             stops=gate_files.stops(),
-            memos=gate_files.memos(),
+            saved_states=gate_files.saved_states(),
         )
 
     def start(self, address: str = "") -> None:
         """Listen and begin; raise SynodError when the port is taken."""
-        self._gossiper.start(address, self.membership.port)
+        self._gossip_service.start(address, self.membership.port)
         self._streams.start(address, self.membership.port)
         loop = asyncio.get_running_loop()
         work = (self._keep_members(), self._keep_files(), self._migration.run(), self._own_link.run())
@@ -141,7 +141,7 @@ class RunningMember:
     async def stop(self) -> None:
         """Stop; what is queued is written and sent first."""
         self._host.close()
-        self._gossiper.stop()
+        self._gossip_service.stop()
         for task in self._tasks:
             task.cancel()
         await self._log.close()
@@ -150,14 +150,14 @@ class RunningMember:
     def feed(self, event: Event) -> None:
         """Let the node digest an event."""
         self._host.feed(event)
-        self._files_nap.stir()
-        self._members_nap.stir()
-        if self.node.desk.is_registered:
+        self._files_timer.stir()
+        self._members_timer.stir()
+        if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows
         if len(rows) != self._rows_seen:  # rows are never removed
             self._rows_seen = len(rows)
-            self._surroundings.mention(rows)
+            self._unit_monitor.mention(rows)
 
     async def catch_up(self, seconds: float) -> bool:
         """Wait until this node has the log up to its own registration; return whether it has by then."""
@@ -182,7 +182,7 @@ class RunningMember:
         answered: asyncio.Future[tuple[int, str]] = asyncio.get_running_loop().create_future()
         self._asked[number] = answered
         try:
-            self.feed(Asked(client=number, request=request))
+            self.feed(RequestReceived(client=number, request=request))
             return await answered
         finally:
             del self._asked[number]
@@ -209,7 +209,7 @@ class RunningMember:
     @property
     def gossip(self) -> dict[str, int | dict[str, int]]:
         """Figures of gossip, for admins."""
-        return self._gossiper.figures
+        return self._gossip_service.figures
 
     # Letting nodes in
 
@@ -234,18 +234,18 @@ class RunningMember:
 
     def _others(self) -> dict[NodeName, bool]:
         """Say of every other member whether it is there for certain."""
-        desk = self.node.desk
+        view = self.node.view
         return {
-            name: row.state is NodeState.ONLINE and name in desk.connected
-            for name, row in desk.state.nodes.items()
-            if name != desk.me
+            name: row.state is NodeState.ONLINE and name in view.connected
+            for name, row in view.state.nodes.items()
+            if name != view.me
         }
 
     async def _keep_files(self) -> None:
         """Undo what somebody else writes into the agent's own directory; what was started by it is rogue."""
         trouble = ""
         while True:
-            await self._files_nap.take()
+            await self._files_timer.take()
             try:
                 for text in self._gate_files.mend():
                     self.feed(Forged(text=text))
@@ -261,16 +261,16 @@ class RunningMember:
         """
         saved, seen = self.membership, (0, 0)
         while True:
-            await self._members_nap.take()
+            await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
                 seen = news  # else nothing has changed, and to find that out takes a look at every unit
-                self._surroundings.accompany(self.node.charges)
+                self._unit_monitor.accompany(self.node.charges)
             members = self.members()
             self._fencer.members_are(self._others())
-            if not self.node.desk.is_registered:
+            if not self.node.view.is_registered:
                 continue
             self._streams.keep_pace(has_devices=any(row.fences for row in self.node.state.nodes.values()))
-            if self.node.ledger.role is Role.LEADER:
+            if self.node.log_core.role is Role.LEADER:
                 self._keep_keys()
             if members != saved.members:
                 self._streams.keep_only([member.name for member in members])

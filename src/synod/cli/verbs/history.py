@@ -23,7 +23,7 @@ from synod.log.wal.wal import FILE
 from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import stands_in_the_way
-from synod.planner.units.placer import Board
+from synod.planner.units.placer import Placer
 from synod.planner.whatif.blockers import whereabouts
 from synod.planner.whatif.explain import as_data
 
@@ -40,7 +40,7 @@ def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
     row = past.state.rows.get(unit)
     if row is None:
         raise NoSuchObjectError(f"after entry {past.entry}, {past.state.absence(unit)}")
-    table = Board(past.state, whereabouts(past.state, unit)).weigh(row)
+    table = Placer(past.state, whereabouts(past.state, unit)).weigh(row)
     homes = [f"{grant.node}{_since(log, grant.epoch)}" for _, grant in sorted(row.grants.items())]
     return {
         "unit": unit,

@@ -20,7 +20,7 @@ from synod.cli.verbs.history import recall
 from synod.cli.verbs.unit import an_object, objects, unit_argument
 from synod.model.attributes import format_score
 from synod.planner.whatif.counterfactual import Answer, Counterfactual, counterfactual
-from synod.planner.whatif.dry_run import Rehearsal
+from synod.planner.whatif.dry_run import DryRun
 
 
 @click.command()
@@ -58,10 +58,10 @@ def why(session: Session, unit: str, node: str | None, when: str | None) -> None
 
 def _find(image: str, unit: str, node: str | None) -> Answer:
     try:
-        rehearsal = Rehearsal(b64decode(image, validate=True))
+        dry_run = DryRun(b64decode(image, validate=True))
     except (MalformedError, ValueError):
         raise MisunderstoodError("the agent's answer is not understood; is it of another version?") from None
-    return counterfactual(rehearsal, UnitName(unit), NodeName(node) if node is not None else None)
+    return counterfactual(dry_run, UnitName(unit), NodeName(node) if node is not None else None)
 
 
 def _data(found: Counterfactual) -> Mapping[str, object]:

@@ -44,8 +44,8 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
     if spec.is_exclusive:
         yield from _company(view, unit, company, spec)
         yield from _too_close(view, unit, annotation, spec)
-        yield from _vain_likings(view, unit, annotation, spec)
-    yield from _idle_wishes(unit, annotation, spec)
+        yield from _useless_affinities(view, unit, annotation, spec)
+    yield from _useless_preferences(unit, annotation, spec)
 
 
 def _quarrels(
@@ -77,9 +77,9 @@ def _impossible(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Ite
     ]
     conditions = list(zip((*annotation.of("Where"), *demanding), demands(spec), strict=True))
     for number, (mention, condition) in enumerate(conditions):
-        rival = next((one for _, one in conditions[:number] if _exclude(one, condition)), None)
-        if rival is not None:
-            message = f"{mention.key}={mention.value} and {rival} cannot both hold"
+        conflicting = next((one for _, one in conditions[:number] if _exclude(one, condition)), None)
+        if conflicting is not None:
+            message = f"{mention.key}={mention.value} and {conflicting} cannot both hold"
             yield at_mention(mention, unit, "contradiction", message)
             return
     naming = [mention for mention, condition in conditions if condition.attribute == NAME]
@@ -169,7 +169,7 @@ def _too_close(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitS
             yield at_mention(mention, unit, "too-few-nodes", message)
 
 
-def _vain_likings(
+def _useless_affinities(
     view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec
 ) -> Iterator[Finding]:
     """Wishes about other units that make no difference."""
@@ -209,7 +209,7 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
         yield "FailureLimit", f"with OnUnitFailure={spec.when_failed}"
 
 
-def _idle_wishes(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
+def _useless_preferences(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
     """Wishes that change nothing."""
     for key, when in _idle_keys(spec):
         for mention in annotation.of(key):

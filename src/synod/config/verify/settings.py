@@ -65,8 +65,8 @@ def provider(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     is_oneshot = kind == "oneshot" or (not unit.value("Service", "ExecStart") and kind == "simple")
     spec = view.spec(unit.name)
     is_told = spec is not None and spec.is_exclusive  # with its grant: that it has done its work
-    needing = view.dependants(unit.name, ("BindsTo", "Requisite", *(() if is_told else ("Requires",))))
-    waiting = view.dependants(unit.name, ("After",))
+    needing = view.dependents(unit.name, ("BindsTo", "Requisite", *(() if is_told else ("Requires",))))
+    waiting = view.dependents(unit.name, ("After",))
     if needing and is_oneshot and not unit.is_true("Service", "RemainAfterExit"):
         message = f"{needing[0]} needs it, and it is not active once its commands have ended"
         yield at_assignment(

@@ -59,9 +59,9 @@ class View:
 
     def says(self, one: str, keys: Collection[str], other: str) -> bool:
         """Return whether the annotation of a unit names another one under one of the keys."""
-        return one in self.dependants(other, keys)
+        return one in self.dependents(other, keys)
 
-    def dependants(self, name: str, keys: Collection[str]) -> list[UnitName]:
+    def dependents(self, name: str, keys: Collection[str]) -> list[UnitName]:
         """Return the annotated units that name a unit under one of the keys."""
         return [unit for unit, key in self.named.get(name, ()) if key in keys]
 

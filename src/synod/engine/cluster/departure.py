@@ -11,9 +11,9 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Left, Reply
-from synod.model.commands import NodeState, RoleWish, SetNode
+from synod.model.commands import NodeState, RequestedRole, SetNode
 from synod.model.state import Change
 
 QUIT_USEC: Final = Usec(15 * USEC_PER_SEC)
@@ -25,19 +25,19 @@ LEAVE_USEC: Final = Usec(300 * USEC_PER_SEC)
 """How long ``leave`` waits for the node's units to stop."""
 
 
-class Farewell:
+class Departure:
     """The three ways in which a node goes."""
 
     def __init__(
         self,
-        desk: Desk,
+        view: NodeView,
         proposals: Proposals,
         hand_over: Callable[[], None],
         is_voter: Callable[[], bool],
         is_holding: Callable[[], bool],
         is_needed: Callable[[], bool],
     ) -> None:
-        self._desk = desk
+        self._view = view
         self._proposals = proposals
         self._hand_over = hand_over
         self._is_voter = is_voter
@@ -73,35 +73,35 @@ class Farewell:
         them is stopped by their barriers.
         """
         self.shutdown_begun()
-        self._draining[client] = Usec(self._desk.now + QUORUM_USEC)
+        self._draining[client] = Usec(self._view.now + QUORUM_USEC)
 
     def shutdown_begun(self) -> None:
         """Note that the machine is about to go down."""
-        if self._desk.is_stopping:
+        if self._view.is_stopping:
             return
-        self._desk.is_stopping = True
-        self._desk.touch(self._desk.specs)
-        if self._desk.is_member:
+        self._view.is_stopping = True
+        self._view.touch(self._view.specs)
+        if self._view.is_member:
             self._hand_over()
             # However late it is accepted: while the log calls this node online, it is given units.
-            self._say(NodeState.LEAVING, lambda _: None, patience=FOR_EVER)
+            self._say(NodeState.LEAVING, lambda _: None, timeout_usec=FOR_EVER)
 
     def unmanage(self, client: int) -> None:
         """Say that the agent stops, while its units run on or after they were stopped."""
-        if not self._desk.is_settled:
+        if not self._view.is_settled:
             self._reply(client, ExitStatus.SUCCESS, "")
             return
-        if self._desk.is_stopping:
-            self._parting[client] = Usec(self._desk.now + QUORUM_USEC)
+        if self._view.is_stopping:
+            self._parting[client] = Usec(self._view.now + QUORUM_USEC)
             return
         self._hand_over()
-        self._quitting[client] = Usec(self._desk.now + QUIT_USEC)
-        self._say(NodeState.UNMANAGED, lambda _: None, patience=QUIT_USEC)
+        self._quitting[client] = Usec(self._view.now + QUIT_USEC)
+        self._say(NodeState.UNMANAGED, lambda _: None, timeout_usec=QUIT_USEC)
 
     def _quit(self) -> None:
-        row = self._desk.state.nodes.get(self._desk.me)
+        row = self._view.state.nodes.get(self._view.me)
         is_free = row is None or (row.state is NodeState.UNMANAGED and not self._is_needed())
-        if is_free or self._desk.must_yield:
+        if is_free or self._view.must_yield:
             for client in self._quitting:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._quitting.clear()
@@ -109,22 +109,22 @@ class Farewell:
     def leave(self, client: int, *, is_forced: bool = False) -> None:
         """Stop this node's units and leave the cluster for good; if forced, without its word."""
         if is_forced:
-            self._leaving[client] = Usec(self._desk.now + LEAVE_USEC)
-            self._is_forced = self._desk.is_leaving = True
-            self._desk.touch(self._desk.specs)
+            self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
+            self._is_forced = self._view.is_leaving = True
+            self._view.touch(self._view.specs)
             return
-        if not self._desk.is_member:
+        if not self._view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
             return
-        self._leaving[client] = Usec(self._desk.now + LEAVE_USEC)
-        if not self._desk.is_leaving:
-            self._desk.is_leaving = True
-            self._desk.touch(self._desk.specs)
-            self._say(NodeState.LEAVING, lambda _: None, patience=LEAVE_USEC)
+        self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
+        if not self._view.is_leaving:
+            self._view.is_leaving = True
+            self._view.touch(self._view.specs)
+            self._say(NodeState.LEAVING, lambda _: None, timeout_usec=LEAVE_USEC)
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Go on where the units are down."""
-        if self._draining and self._desk.is_known_to_go and not self._is_needed():
+        if self._draining and self._view.is_known_to_go and not self._is_needed():
             for client in self._draining:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._draining.clear()
@@ -132,7 +132,7 @@ class Farewell:
             for client in self._parting:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._parting.clear()
-        if self._quitting and not self._desk.is_burning:
+        if self._quitting and not self._view.is_burning:
             self._quit()
         if self._is_forced:
             self._look_forced()
@@ -140,46 +140,48 @@ class Farewell:
             self._look_leaving()
 
     def _look_leaving(self) -> None:
-        is_done = self._desk.is_known_to_go and not self._holds_grants()
+        is_done = self._view.is_known_to_go and not self._holds_grants()
         if self._leaving and is_done and not self._is_said:
             if self._is_last():
                 self._is_said = self._has_left = True
-            elif not self._is_voter() or self._has_heir():
+            elif not self._is_voter() or self._has_successor():
                 self._is_said = True
                 self._hand_over()
-                self._say(NodeState.LEFT, self._left, patience=LEAVE_USEC)
+                self._say(NodeState.LEFT, self._left, timeout_usec=LEAVE_USEC)
         # A voter that went at once would leave the others without a majority of voters.
         if self._has_left and (not self._is_voter() or self._is_last()):
             self._has_left = False
             self._end_leave(ExitStatus.SUCCESS, "")
-            self._desk.put(Left())
+            self._view.put(Left())
 
     def _look_forced(self) -> None:
         """Go once nothing exclusive runs here; for the others this node stays what it is."""
-        desk = self._desk
-        if not desk.are_units_read:
+        view = self._view
+        if not view.are_units_read:
             return
-        for unit, spec in desk.specs.items():
-            seen = desk.seen(unit)
+        for unit, spec in view.specs.items():
+            seen = view.seen(unit)
             if spec.is_exclusive and not seen.is_down and seen.active != "deactivating" and not seen.job:
-                desk.stop(unit)
-        if not self._is_holding() and not desk.is_burning:
+                view.stop(unit)
+        if not self._is_holding() and not view.is_burning:
             self._is_forced = False
             self._end_leave(ExitStatus.SUCCESS, "")
-            desk.put(Left())
+            view.put(Left())
 
     def _is_last(self) -> bool:
         """Whether all others have left: with this node the cluster ends."""
         return all(
-            name == self._desk.me or node.state is NodeState.LEFT
-            for name, node in self._desk.state.nodes.items()
+            name == self._view.me or node.state is NodeState.LEFT
+            for name, node in self._view.state.nodes.items()
         )
 
-    def _has_heir(self) -> bool:
+    def _has_successor(self) -> bool:
         """Whether somebody is there who can vote in this node's place."""
         return any(
-            name != self._desk.me and node.state is NodeState.ONLINE and node.role is not RoleWish.SATELLITE
-            for name, node in self._desk.state.nodes.items()
+            name != self._view.me
+            and node.state is NodeState.ONLINE
+            and node.role is not RequestedRole.SATELLITE
+            for name, node in self._view.state.nodes.items()
         )
 
     def _left(self, change: Change | None) -> None:
@@ -199,36 +201,36 @@ class Farewell:
     def tick(self) -> None:
         """Give up on what took too long."""
         for client, until in list(self._draining.items()):
-            if until <= self._desk.now:
+            if until <= self._view.now:
                 del self._draining[client]
                 self._reply(client, ExitStatus.SUCCESS, "going down without the cluster's word")
         for client, until in list(self._parting.items()):
-            if until <= self._desk.now:
+            if until <= self._view.now:
                 del self._parting[client]
                 text = "going while the cluster takes units for running here"
                 self._reply(client, ExitStatus.SUCCESS, text)
         for client, until in list(self._quitting.items()):
-            if until <= self._desk.now:
+            if until <= self._view.now:
                 del self._quitting[client]
                 text = "the log did not accept it and units run on: the fuse will reset this machine"
-                self._reply(client, ExitStatus.SUCCESS, text if self._desk.is_burning else "")
+                self._reply(client, ExitStatus.SUCCESS, text if self._view.is_burning else "")
         self._tick_leaving()
 
     def _tick_leaving(self) -> None:
         for client, until in list(self._leaving.items()):
-            if until <= self._desk.now:
+            if until <= self._view.now:
                 del self._leaving[client]
                 self._reply(client, ExitStatus.TIMEOUT, self._explain_delay())
         if not self._leaving and self._is_forced:
-            self._is_forced = self._desk.is_leaving = False
-        elif not self._leaving and not self._is_said and self._desk.is_leaving:
+            self._is_forced = self._view.is_leaving = False
+        elif not self._leaving and not self._is_said and self._view.is_leaving:
             self._stay()
 
     def _stay(self) -> None:
         """Take ``leave`` back."""
-        self._desk.is_leaving = False
-        self._desk.touch(self._desk.specs)
-        self._say(NodeState.ONLINE, lambda _: None, patience=FOR_EVER)
+        self._view.is_leaving = False
+        self._view.touch(self._view.specs)
+        self._say(NodeState.ONLINE, lambda _: None, timeout_usec=FOR_EVER)
 
     def _explain_delay(self) -> str:
         if self._has_left:
@@ -238,21 +240,21 @@ class Farewell:
         return "no other node is online that could vote in this one's place; it has not left"
 
     def _holds_grants(self) -> bool:
-        return any(row.grant_on(self._desk.me) is not None for row in self._desk.state.rows.values())
+        return any(row.grant_on(self._view.me) is not None for row in self._view.state.rows.values())
 
     def _has_untold_ends(self) -> bool:
         """Whether the log takes an instance for running that ends: it would until this node is back."""
-        desk = self._desk
-        free = (desk.row(unit) for unit in desk.specs if not desk.is_exclusive(unit))
-        alive = (row.unit for row in free if desk.me in row.observed and not row.has_ended_on(desk.me))
-        return any(not seen.is_up or seen.job == "stop" for seen in map(desk.seen, alive))
+        view = self._view
+        free = (view.row(unit) for unit in view.specs if not view.is_exclusive(unit))
+        alive = (row.unit for row in free if view.me in row.observed and not row.has_ended_on(view.me))
+        return any(not seen.is_up or seen.job == "stop" for seen in map(view.seen, alive))
 
     def _say(
-        self, state: NodeState, settled: Callable[[Change | None], None], *, patience: Usec = QUORUM_USEC
+        self, state: NodeState, settled: Callable[[Change | None], None], *, timeout_usec: Usec = QUORUM_USEC
     ) -> None:
         """Say what becomes of this node; who goes promises no fuse, who stays first has to light it."""
-        command = SetNode(node=self._desk.me, state=state, boot=self._desk.boot, has_fuse=False)
-        self._proposals.put(command, settled, patience=patience)
+        command = SetNode(node=self._view.me, state=state, boot=self._view.boot, has_watchdog=False)
+        self._proposals.put(command, settled, timeout_usec=timeout_usec)
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
-        self._desk.put(Reply(client=client, status=status, text=text))
+        self._view.put(Reply(client=client, status=status, text=text))

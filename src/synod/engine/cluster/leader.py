@@ -16,10 +16,10 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import Desired, ForgetFailures, GiveUpWaiting, NodeState, RoleWish, Wish
+from synod.model.commands import Desired, ForgetFailures, GiveUpWaiting, NodeState, RequestedRole, SetDesired
 from synod.model.rows import Row
 from synod.model.state import Change
 from synod.model.transaction import is_needed
@@ -28,7 +28,7 @@ from synod.planner.units.plan import concerned, plan
 UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long a unit may be up before something that needs it is: that may still wait for others."""
 
-Word = ForgetFailures | GiveUpWaiting | Wish
+Word = ForgetFailures | GiveUpWaiting | SetDesired
 """What the leader says when the time is up; void when the matter is another one by then."""
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """Between two looks at members and expiries, while one is open; nothing urgent waits for it."""
@@ -43,8 +43,8 @@ ChangeMembers = Callable[[Operation, NodeName], None]
 class Expiry:
     """Counts for one leader, in one term."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
         self._proposals = proposals
         self._since: dict[Word, Usec] = {}
         self._spans: dict[Word, int] = {}
@@ -57,9 +57,9 @@ class Expiry:
         """Whether no time was running at the last look."""
         return not self._since
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Say what is due."""
-        state, now = self._desk.state, self._desk.now
+        state, now = self._view.state, self._view.now
         if self._looked_at != state.applied:
             self._looked_at = state.applied
             self._spans = dict(word for row in state.rows.values() for word in self._find(row))
@@ -77,26 +77,26 @@ class Expiry:
         spec = row.spec
         if spec is None:
             return
-        for node, setback in row.setbacks.items():
-            word = ForgetFailures(unit=row.unit, node=node, count=setback.count)
+        for node, fail_count in row.fail_counts.items():
+            word = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
             yield word, spec.failure_expire_usec
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
         has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)
         is_idle = spec.stops_when_unneeded and row.is_wanted and has_been_up and row.kept is None
-        if is_idle and not is_needed(self._desk.state.rows, self._desk.state.edges, row.unit):
-            wish = Wish(
-                unit=row.unit, desired=Desired.STOPPED, node=self._desk.me, revision=row.revision,
+        if is_idle and not is_needed(self._view.state.rows, self._view.state.edges, row.unit):
+            set_desired = SetDesired(
+                unit=row.unit, desired=Desired.STOPPED, node=self._view.me, revision=row.revision,
                 only_if_unneeded=True,
             )  # fmt: skip
-            yield wish, UNNEEDED_USEC
+            yield set_desired, UNNEEDED_USEC
 
 
-class Duty:
+class LeaderTasks:
     """Work of a node while it leads."""
 
-    def __init__(self, desk: Desk, proposals: Proposals, change: ChangeMembers) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals, change: ChangeMembers) -> None:
+        self._view = view
         self._proposals = proposals
         self._change = change
         self.is_leading = False
@@ -104,7 +104,7 @@ class Duty:
         self._is_planning = False
         self._check_at: Usec | None = None
         """None while there is nothing to look after, until the next entry."""
-        self._expiry = Expiry(desk, proposals)
+        self._expiry = Expiry(view, proposals)
 
     @property
     def deadline(self) -> Usec | None:
@@ -114,9 +114,9 @@ class Duty:
     def lead(self, *, is_leading: bool) -> None:
         """Take office or leave it; everything is planned anew by a new leader."""
         if is_leading and not self.is_leading:
-            self._expiry = Expiry(self._desk, self._proposals)
-            self._unplanned = dict.fromkeys(self._desk.state.rows)
-            self._check_at = self._desk.now
+            self._expiry = Expiry(self._view, self._proposals)
+            self._unplanned = dict.fromkeys(self._view.state.rows)
+            self._check_at = self._view.now
         self.is_leading = is_leading
 
     def note(self, change: Change) -> None:
@@ -124,15 +124,15 @@ class Duty:
         if not self.is_leading:
             return
         if self._check_at is None:
-            self._check_at = Usec(self._desk.now + CHECK_USEC)
-        self._unplanned |= dict.fromkeys(self._desk.state.rows if change.nodes else change.units)
+            self._check_at = Usec(self._view.now + CHECK_USEC)
+        self._unplanned |= dict.fromkeys(self._view.state.rows if change.nodes else change.units)
 
     def plan(self) -> None:
         """Propose what follows from the state; one plan at a time."""
         if not self.is_leading or self._is_planning or not self._unplanned:
             return
         units, self._unplanned = self._unplanned, {}
-        draft = plan(self._desk.state, concerned(self._desk.state, units))
+        draft = plan(self._view.state, concerned(self._view.state, units))
         if draft is None:
             return
         self._is_planning = True
@@ -142,22 +142,24 @@ class Duty:
             if change is None or change.refusal:
                 self._unplanned |= units
 
-        self._proposals.put(draft, settled, patience=Usec(2 * USEC_PER_SEC))
+        self._proposals.put(draft, settled, timeout_usec=Usec(2 * USEC_PER_SEC))
 
     def tick(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
     ) -> None:
         """Look at members and expiries when it is time."""
-        if not self.is_leading or self._check_at is None or self._check_at > self._desk.now:
+        if not self.is_leading or self._check_at is None or self._check_at > self._view.now:
             return
-        self._expiry.look()
+        self._expiry.reconcile()
         self._match_members(voters, learners, lag)
         is_calm = self._expiry.is_idle and self._are_members_matched(voters, learners)
-        self._check_at = None if is_calm else Usec(self._desk.now + CHECK_USEC)
+        self._check_at = None if is_calm else Usec(self._view.now + CHECK_USEC)
 
     def _are_members_matched(self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...]) -> bool:
-        present = {name for name, node in self._desk.state.nodes.items() if node.state is not NodeState.LEFT}
-        return not voters or ({*voters, *learners} == present and {*voters} == {*self.electorate(voters)})
+        present = {name for name, node in self._view.state.nodes.items() if node.state is not NodeState.LEFT}
+        return not voters or (
+            {*voters, *learners} == present and {*voters} == {*self.desired_voters(voters)}
+        )
 
     def _match_members(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
@@ -168,15 +170,15 @@ class Duty:
         """
         if not voters:
             return None
-        nodes = self._desk.state.nodes
+        nodes = self._view.state.nodes
         for name in (*voters, *learners):
-            is_heard = name == self._desk.me or name in self._desk.connected
+            is_heard = name == self._view.me or name in self._view.connected
             if name not in nodes or (nodes[name].state is NodeState.LEFT and not is_heard):
                 return self._change(Operation.REMOVE, name)
         for name, node in nodes.items():
             if name not in voters and name not in learners and node.state is not NodeState.LEFT:
                 return self._change(Operation.ADD_LEARNER, name)
-        wanted = self.electorate(voters)
+        wanted = self.desired_voters(voters)
         for name in wanted:
             if name in learners and lag(name) <= CATCH_UP_ENTRIES and nodes[name].state is NodeState.ONLINE:
                 return self._change(Operation.PROMOTE, name)
@@ -185,7 +187,7 @@ class Duty:
                 return self._change(Operation.DEMOTE, name)
         return None
 
-    def electorate(self, voters: tuple[NodeName, ...]) -> list[NodeName]:
+    def desired_voters(self, voters: tuple[NodeName, ...]) -> list[NodeName]:
         """Choose who should vote: an odd number, present voters first, so that nothing changes without need.
 
         Two nodes have one voter: with two, the loss of either would stop both (safety rule 7.4), unless each
@@ -194,12 +196,12 @@ class Duty:
         """
         nodes = {
             name: node
-            for name, node in self._desk.state.nodes.items()
-            if node.role is not RoleWish.SATELLITE and node.state is not NodeState.LEFT
+            for name, node in self._view.state.nodes.items()
+            if node.role is not RequestedRole.SATELLITE and node.state is not NodeState.LEFT
         }
-        firm = [name for name, node in nodes.items() if node.role is RoleWish.VOTER]
+        firm = [name for name, node in nodes.items() if node.role is RequestedRole.VOTER]
         ranked = sorted(nodes, key=lambda name: (name not in firm, name not in voters, name))
-        witnesses = [name for name in ranked if nodes[name].role is RoleWish.WITNESS]
+        witnesses = [name for name in ranked if nodes[name].role is RequestedRole.WITNESS]
         chosen = [name for name in ranked if name not in witnesses][: max(VOTERS_AUTOMATIC_MAX, len(firm))]
         if (len(chosen) + len(witnesses)) % 2:
             return [*chosen, *witnesses]
@@ -210,5 +212,5 @@ class Duty:
 
     def _are_tied(self, one: NodeName, other: NodeName) -> bool:
         """Whether each of two nodes has a fence device for the other."""
-        nodes = self._desk.state.nodes
+        nodes = self._view.state.nodes
         return one in nodes[other].fences and other in nodes[one].fences

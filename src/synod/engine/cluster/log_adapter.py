@@ -15,7 +15,7 @@ from typing import Final, Protocol
 from synod.base.ids import Index, NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Send
 from synod.log.protocol import effects, events
 from synod.log.protocol.effects import Committed, Install
@@ -25,8 +25,8 @@ from synod.log.protocol.interface import LogCore
 from synod.log.protocol.membership import Operation
 from synod.log.protocol.messages import AppendEntries
 from synod.log.protocol.timing import ENTRY_BYTES
-from synod.model.commands import Command, NodeState, RoleWish
-from synod.model.snapshot import Imager
+from synod.model.commands import Command, NodeState, RequestedRole
+from synod.model.snapshot import SnapshotEncoder
 from synod.model.state import Change
 
 GIVE_WAY_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -58,12 +58,12 @@ class Consumer(Protocol):
         """Note that a confirmation of leadership was had, or cannot be had."""
 
 
-class LogSide:
+class LogAdapter:
     """Feeds the ledger and passes on what it says."""
 
-    def __init__(self, desk: Desk, ledger: LogCore) -> None:
-        self._desk = desk
-        self._ledger = ledger
+    def __init__(self, view: NodeView, log_core: LogCore) -> None:
+        self._view = view
+        self._log_core = log_core
         self._inbox: list[events.Event] = []
         self.is_leading = False
         self._gave_way_at = Usec(-GIVE_WAY_USEC)
@@ -97,9 +97,9 @@ class LogSide:
     @property
     def is_needed(self) -> bool:
         """Whether the other one of two voters is there, and has no majority without this node."""
-        electors = self._ledger.electors
-        others = [name for name in electors if name != self._desk.me]
-        return self._desk.me in electors and len(others) == 1 and self._may_lead(others[0])
+        electors = self._log_core.electors
+        others = [name for name in electors if name != self._view.me]
+        return self._view.me in electors and len(others) == 1 and self._may_lead(others[0])
 
     def confirm(self, token: int) -> None:
         """Ask whether this node leads still; confirmed() follows."""
@@ -107,31 +107,31 @@ class LogSide:
 
     def lag(self, peer: NodeName) -> int:
         """Return how many entries a peer is behind."""
-        return self._ledger.last_index - (self._ledger.match_index(peer) or 0)
+        return self._log_core.last_index - (self._log_core.match_index(peer) or 0)
 
     def hand_over(self) -> None:
         """Give leadership to a node that can be reached, before this one goes."""
-        heirs = [name for name in self._candidates if name in self._desk.connected]
-        if self.is_leading and heirs:
-            heir = max(heirs, key=self._fitness)
-            self.post(events.TransferLeadership(to=heir))
+        successors = [name for name in self._candidates if name in self._view.connected]
+        if self.is_leading and successors:
+            successor = max(successors, key=self._fitness)
+            self.post(events.TransferLeadership(to=successor))
 
     def give_way(self) -> None:
         """Let a node lead that runs units, if one can: a witness only fills in (safety rule 7.4)."""
-        if not self.is_leading or self._gave_way_at + GIVE_WAY_USEC > self._desk.now:
+        if not self.is_leading or self._gave_way_at + GIVE_WAY_USEC > self._view.now:
             return
         fit = [name for name in self._candidates if self._may_lead(name) and self.lag(name) == 0]
         if fit:
-            self._gave_way_at = self._desk.now
+            self._gave_way_at = self._view.now
             self.post(events.TransferLeadership(to=max(fit, key=self._fitness)))
 
     def _may_lead(self, name: NodeName) -> bool:
-        row = self._desk.state.nodes.get(name)
-        is_near = name in self._desk.connected and row is not None and row.state is NodeState.ONLINE
-        return is_near and row is not None and row.role is not RoleWish.WITNESS
+        row = self._view.state.nodes.get(name)
+        is_near = name in self._view.connected and row is not None and row.state is NodeState.ONLINE
+        return is_near and row is not None and row.role is not RequestedRole.WITNESS
 
     def _fitness(self, name: NodeName) -> tuple[bool, int, NodeName]:
-        return self._may_lead(name), self._ledger.match_index(name) or 0, name
+        return self._may_lead(name), self._log_core.match_index(name) or 0, name
 
     def hand_over_to(self, peer: NodeName) -> bool:
         """Let a certain node lead; return False when it may not."""
@@ -145,7 +145,7 @@ class LogSide:
 
         Others who keep the log can tell that node, and it takes the office only if it lives.
         """
-        if self._ledger.voters:
+        if self._log_core.voters:
             return False
         self.post(events.TransferLeadership(to=peer))
         return True
@@ -153,7 +153,7 @@ class LogSide:
     @property
     def _candidates(self) -> tuple[NodeName, ...]:
         """Who may lead: a voter, or every node where none votes."""
-        return self._ledger.voters or tuple(self._desk.state.nodes)
+        return self._log_core.voters or tuple(self._view.state.nodes)
 
     def drive(self, consumer: Consumer) -> bool:
         """Feed what waits, and pass on what comes of it; return whether that was more than messages."""
@@ -162,24 +162,24 @@ class LogSide:
         for event in inbox:
             if isinstance(event, events.Propose) and self._is_leader_out_of_reach:
                 continue  # the ledger would wait for an answer to what was sent nowhere; it is repeated
-            for effect in self._ledger.step(event, self._desk.now):
+            for effect in self._log_core.step(event, self._view.now):
                 self._pass_on(effect, consumer)
                 is_news = is_news or not isinstance(effect, effects.Send)
         return is_news
 
     @property
     def _is_leader_out_of_reach(self) -> bool:
-        leader = self._ledger.leader
-        return leader is not None and leader != self._desk.me and leader not in self._desk.connected
+        leader = self._log_core.leader
+        return leader is not None and leader != self._view.me and leader not in self._view.connected
 
     def _pass_on(self, effect: effects.Effect, consumer: Consumer) -> None:
         match effect:
             case effects.Send(peer=peer, message=AppendEntries() as message):
-                self._desk.replicate(peer, message, is_notice=effect.can_wait)
+                self._view.replicate(peer, message, is_notice=effect.can_wait)
             case effects.Send(peer=peer, message=message):
-                self._desk.put(Send(peer=peer, message=message))
+                self._view.put(Send(peer=peer, message=message))
             case effects.Persist() | effects.Ask():
-                self._desk.put(effect)
+                self._view.put(effect)
             case effects.Committed():
                 consumer.applied(effect)
             case effects.Install():
@@ -200,10 +200,10 @@ class LogSide:
         match effect:
             case effects.QuorumLost():
                 text = "This node is cut off from any majority of voters."
-                self._desk.report(MessageId.QUORUM_LOST, PRIORITY_WARNING, text)
+                self._view.report(MessageId.QUORUM_LOST, PRIORITY_WARNING, text)
             case effects.QuorumRegained():
                 text = "A majority of voters answers."
-                self._desk.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
+                self._view.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
             case _:
                 pass  # proposals are repeated whatever became of one attempt; so are changes of members
 
@@ -211,11 +211,11 @@ class LogSide:
 class Compaction:
     """Watches how the log grows."""
 
-    def __init__(self, desk: Desk, post: Callable[[Compact], None], growth_bytes_min: int) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, post: Callable[[Compact], None], growth_bytes_min: int) -> None:
+        self._view = view
         self._post = post
         self._growth_bytes_min = growth_bytes_min
-        self._imager = Imager()
+        self._imager = SnapshotEncoder()
         self._growth = 0
         self._size = 0
 
@@ -229,13 +229,13 @@ class Compaction:
 
     def installed(self, snapshot: Install) -> None:
         """Note that the state is that of a snapshot, after which the log begins."""
-        self._imager = Imager()
+        self._imager = SnapshotEncoder()
         self._growth, self._size = 0, len(snapshot.state)
 
-    def look(self, committed: Index) -> None:
+    def reconcile(self, committed: Index) -> None:
         """Hand the state over when it is time; ``committed`` is the last entry that it knows."""
         is_due = self._growth >= max(self._size, self._growth_bytes_min)
-        if is_due and self._imager.prepare(self._desk.state, ROWS_MAX):
-            state = self._imager.encode(self._desk.state)
+        if is_due and self._imager.prepare(self._view.state, ROWS_MAX):
+            state = self._imager.encode(self._view.state)
             self._growth, self._size = 0, len(state)
             self._post(Compact(index=committed, state=state))

@@ -11,7 +11,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.protocol import events
 from synod.gossip import effects
 from synod.gossip.members import Status
@@ -27,12 +27,16 @@ KERNEL: Final = "kernel"
 """The release of its kernel."""
 
 Event = (
-    events.PeerThought | events.PeerVouched | events.PeerFacts | events.StoodStill | events.OwnLinkChanged
+    events.PeerStatusChanged
+    | events.PeerAnsweredProbe
+    | events.PeerFacts
+    | events.NodeStalled
+    | events.OwnLinkChanged
 )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Thought:
+class Suspicion:
     """What is thought of a peer that seems not to be well."""
 
     status: Status
@@ -43,24 +47,24 @@ def event_of(effect: effects.Effect) -> events.Event | None:
     """Return what the node has to know of an effect of gossip; the rest is the host's business."""
     match effect:
         case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
-            return events.PeerThought(peer=peer, status=status, accusers=accusers)
-        case effects.Vouched(peer=peer):
-            return events.PeerVouched(peer=peer)
+            return events.PeerStatusChanged(peer=peer, status=status, accusers=accusers)
+        case effects.ProbeAnswered(peer=peer):
+            return events.PeerAnsweredProbe(peer=peer)
         case effects.AttributesChanged(peer=peer, attributes=attributes):
             return events.PeerFacts(peer=peer, facts=attributes)
-        case effects.StoodStill(span=span):
-            return events.StoodStill(span=span)
+        case effects.NodeStalled(span=span):
+            return events.NodeStalled(span=span)
         case _:
             return None
 
 
-class Hearsay:
+class Suspicions:
     """The latest word on each peer."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
-        self._thoughts: dict[NodeName, Thought] = {}
-        self._vouched: dict[NodeName, Usec] = {}
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
+        self._thoughts: dict[NodeName, Suspicion] = {}
+        self._probe_answered_at: dict[NodeName, Usec] = {}
         self._facts: dict[NodeName, dict[str, str]] = {}
         self._is_link_up = True
         self._blind_until = Usec(0)
@@ -68,39 +72,39 @@ class Hearsay:
     def take(self, event: Event) -> None:
         """Note a word."""
         match event:
-            case events.PeerThought(peer=peer, status=status, accusers=accusers):
+            case events.PeerStatusChanged(peer=peer, status=status, accusers=accusers):
                 self._thoughts.pop(peer, None)
                 if status in (Status.SUSPECT, Status.FAULTY):
-                    self._thoughts[peer] = Thought(status=status, accusers=accusers)
-                    self._vouched.pop(peer, None)
-            case events.PeerVouched(peer=peer):
-                self._vouched[peer] = self._desk.now
+                    self._thoughts[peer] = Suspicion(status=status, accusers=accusers)
+                    self._probe_answered_at.pop(peer, None)
+            case events.PeerAnsweredProbe(peer=peer):
+                self._probe_answered_at[peer] = self._view.now
             case events.PeerFacts(peer=peer, facts=facts):
                 self._facts[peer] = dict(facts)
-            case events.StoodStill():
-                self._blind_until = Usec(self._desk.now + BLIND_USEC)
+            case events.NodeStalled():
+                self._blind_until = Usec(self._view.now + BLIND_USEC)
             case events.OwnLinkChanged(is_up=is_up):
                 self._is_link_up = is_up
-                self._blind_until = Usec(self._desk.now + BLIND_USEC)
+                self._blind_until = Usec(self._view.now + BLIND_USEC)
 
     def forget(self, peer: NodeName) -> None:
         """Forget who is no member any more: one of the same name is another node."""
-        for known in (self._thoughts, self._vouched, self._facts):
+        for known in (self._thoughts, self._probe_answered_at, self._facts):
             known.pop(peer, None)
 
     @property
     def deadline(self) -> Usec | None:
         """When this node may trust its ears again."""
-        return self._blind_until if self._is_link_up and self._blind_until > self._desk.now else None
+        return self._blind_until if self._is_link_up and self._blind_until > self._view.now else None
 
     @property
     def is_blind(self) -> bool:
         """Whether this node would hear nobody, whoever lives: then it accuses nobody."""
-        return not self._is_link_up or self._blind_until > self._desk.now
+        return not self._is_link_up or self._blind_until > self._view.now
 
-    def is_vouched_for(self, peer: NodeName, since: Usec) -> bool:
+    def has_answered_probe(self, peer: NodeName, since: Usec) -> bool:
         """Whether a peer has answered since a moment, and nobody has missed it after that."""
-        return self._vouched.get(peer, Usec(-1)) >= since
+        return self._probe_answered_at.get(peer, Usec(-1)) >= since
 
     def accusers(self, peer: NodeName) -> tuple[NodeName, ...]:
         """Return who suspects a peer; nobody when it is thought to be well."""

@@ -12,12 +12,12 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Command, Desired, Wish, encode_command
+from synod.model.commands import Command, Desired, SetDesired, encode_command
 from synod.model.state import Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """Between repetitions: longer than a commit, shorter than an election."""
-PATIENCE_USEC: Final = Usec(30 * USEC_PER_SEC)
+TIMEOUT_USEC: Final = Usec(30 * USEC_PER_SEC)
 """How long a proposal is repeated unless its owner says otherwise."""
 
 Settled = Callable[[Change | None], object]
@@ -43,7 +43,7 @@ class Proposals:
         self._propose = propose
         self._sequence = 0
         self._waiting: dict[int, _Waiting] = {}
-        self._wishes: dict[UnitName, tuple[int, Desired]] = {}
+        self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The last wish on each unit, with its number."""
         self.now = Usec(0)
 
@@ -59,19 +59,19 @@ class Proposals:
         """Whether nothing of this node is on its way into the log."""
         return not self._waiting
 
-    def wished(self, unit: UnitName) -> Desired | None:
+    def proposed_state(self, unit: UnitName) -> Desired | None:
         """Return this node's last wish on a unit while it is on its way: the log's word may not last."""
-        number, desired = self._wishes.get(unit, (0, None))
+        number, desired = self._desired.get(unit, (0, None))
         return desired if number in self._waiting else None
 
-    def put(self, command: Command, settled: Settled, *, patience: Usec = PATIENCE_USEC) -> int:
+    def put(self, command: Command, settled: Settled, *, timeout_usec: Usec = TIMEOUT_USEC) -> int:
         """Propose a command; return its number."""
         self._sequence += 1
-        if isinstance(command, Wish):
-            self._wishes[command.unit] = (self._sequence, command.desired)
+        if isinstance(command, SetDesired):
+            self._desired[command.unit] = (self._sequence, command.desired)
         payload = encode_command(command)
         self._waiting[self._sequence] = _Waiting(
-            payload, settled, Usec(self.now + patience), Usec(self.now + RETRY_USEC)
+            payload, settled, Usec(self.now + timeout_usec), Usec(self.now + RETRY_USEC)
         )
         self._send(self._sequence, payload)
         return self._sequence

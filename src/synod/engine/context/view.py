@@ -10,17 +10,25 @@ from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.protocol.effects import (
     Effect,
-    Look,
     MarkStop,
+    RefreshUnit,
     RemoveGrant,
     Report,
     RunJob,
     Send,
     UnmarkStop,
 )
-from synod.engine.protocol.messages import Barrier, BarrierDone, Direct, Order, OrderDone, Passable, Relay
+from synod.engine.protocol.messages import (
+    Barrier,
+    BarrierDone,
+    Direct,
+    Passable,
+    Relay,
+    RemoteJob,
+    RemoteJobDone,
+)
 from synod.log.protocol.messages import AppendEntries
-from synod.model.commands import NodeState, RoleWish
+from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -47,7 +55,7 @@ class Claims:
     """Those that go down for the log's own word, until their stop job has ended."""
 
 
-class Desk:
+class NodeView:
     """The facts of one node, and the tray for its effects."""
 
     def __init__(
@@ -89,10 +97,10 @@ class Desk:
         """Whether the word that this node has a fuse is on its way into the log."""
         self.is_burning = False
         """Whether the fuse burns, or is being lit: without renewals this machine is reset."""
-        self.is_doomed = False
+        self.is_self_fencing = False
         """Whether this machine is to be reset by its fuse, for something that only a reset ends."""
         self.claims: Final = Claims()
-        self.defiant: dict[UnitName, None] = {}
+        self.stop_failed: dict[UnitName, None] = {}
         """Units that ran on after a stop job lately: another one waits for a while."""
         self.is_leaving = False
         """``synodctl leave`` was said: nothing is started here any more."""
@@ -190,7 +198,9 @@ class Desk:
 
     def send(self, peer: NodeName, message: Direct) -> None:
         """Send directly, or through another node when there is no stream but the message must arrive."""
-        if peer in self.connected or not isinstance(message, Barrier | BarrierDone | Order | OrderDone):
+        if peer in self.connected or not isinstance(
+            message, Barrier | BarrierDone | RemoteJob | RemoteJobDone
+        ):
             self.put(Send(peer=peer, message=message))
             return
         for helper in sorted(self.connected):
@@ -231,7 +241,7 @@ class Desk:
         """Have a unit read anew: what is known of it may be older than this step."""
         self._looks += 1
         self._doubts[unit] = self._looks
-        self.put(Look(look=self._looks, unit=unit))
+        self.put(RefreshUnit(refresh_id=self._looks, unit=unit))
 
     def note(self, unit: LocalUnit) -> None:
         """Take what PID 1 says of a unit."""
@@ -245,9 +255,9 @@ class Desk:
         else:
             self.ending.pop(unit.unit, None)
 
-    def looked(self, look: int) -> None:
+    def looked(self, refresh_id: int) -> None:
         """Note that a unit was read since it came into doubt, unless it has come into doubt again."""
-        for unit in [unit for unit, number in self._doubts.items() if number == look]:
+        for unit in [unit for unit, number in self._doubts.items() if number == refresh_id]:
             del self._doubts[unit]
             self.touch([unit])
 
@@ -298,7 +308,7 @@ class Desk:
     def is_witness(self) -> bool:
         """Whether this node votes and runs no units."""
         row = self.state.nodes.get(self.me)
-        return row is not None and row.role is RoleWish.WITNESS
+        return row is not None and row.role is RequestedRole.WITNESS
 
     @property
     def is_settled(self) -> bool:
@@ -314,7 +324,7 @@ class Desk:
     @property
     def is_fenceable(self) -> bool:
         """Whether a fence device for this node takes the place of its fuse; asked in every step."""
-        if self.is_doomed:
+        if self.is_self_fencing:
             return False
         for name, row in self.state.nodes.items():
             if row.fences and self.me in row.fences and name != self.me and row.state is NodeState.ONLINE:
@@ -329,7 +339,7 @@ class Desk:
 
     @property
     def may_judge(self) -> bool:
-        """Whether a stop can be told from a wish now, and its dependants are known.
+        """Whether a stop can be told from a wish now, and its dependents are known.
 
         A node without a log has no cluster to know.
         """

@@ -10,17 +10,17 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 
 NEWS_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long after a target's stop PID 1 may tell of the starts that it has called off with it."""
 
 
-class Felling:
+class MirrorStops:
     """When the targets of each provider were last stopped here."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
         self._jobs: dict[int, tuple[UnitName, UnitName]] = {}
         """The provider and the target of each."""
         self._begun: dict[UnitName, Usec] = {}
@@ -34,10 +34,10 @@ class Felling:
 
     def stop(self, provider: UnitName, target: UnitName) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
-        desk = self._desk
-        is_again = target in self._begun and (self._is_stopping(target) or desk.seen(target).is_down)
-        self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), desk.now)
-        job = desk.run("stop", target)
+        view = self._view
+        is_again = target in self._begun and (self._is_stopping(target) or view.seen(target).is_down)
+        self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), view.now)
+        job = view.run("stop", target)
         self._jobs[job] = (provider, target)
         return job
 
@@ -56,35 +56,35 @@ class Felling:
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
         for name in self._jobs.pop(job, ()):
-            self._ended[name] = self._desk.now
+            self._ended[name] = self._view.now
 
     def is_shut_out(self, unit: UnitName) -> bool:
         """Whether a unit is down, or waits at its closed gate."""
-        desk = self._desk
-        return desk.seen(unit).is_still and not desk.may_be_starting(unit) and unit not in desk.passed
+        view = self._view
+        return view.seen(unit).is_still and not view.may_be_starting(unit) and unit not in view.passed
 
     def would_cancel(self, provider: UnitName, units: Iterable[UnitName]) -> bool:
         """Whether the start of one of these would end with the provider's targets, though its gate holds it.
 
         One whose gate was open at the time does not count: it would be skipped, and told that it went well.
         """
-        desk = self._desk
+        view = self._view
         waiting = (name for name in units if name in self.gated and self.is_shut_out(name))
-        specs = (desk.specs[name] for name in waiting if name in desk.specs)
+        specs = (view.specs[name] for name in waiting if name in view.specs)
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 
     def has_hit(self, unit: UnitName) -> UnitName | None:
         """Return, once, the provider with which a run goes down that has shown only after its stop began."""
         if unit not in self.unseen:
             return None
-        is_stopping = self._desk.is_own_stop(unit)
-        if is_stopping and self._desk.seen(unit).is_down:
+        is_stopping = self._view.is_own_stop(unit)
+        if is_stopping and self._view.seen(unit).is_down:
             return None
         provider = self.unseen.pop(unit)
         return provider if is_stopping else None
 
     def may_tell(self, providers: Iterable[UnitName], since: Usec) -> bool:
         """Whether news may still come of what a stop has done that was not over before ``since``."""
-        long_ago = self._desk.now - NEWS_USEC
+        long_ago = self._view.now - NEWS_USEC
         lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)
         return any(self._is_stopping(name) or self._ended[name] >= since for name in lately)

@@ -2,7 +2,7 @@
 """The mirrors on this node: local targets that stand for providers wherever those run (safety section 5).
 
 ``synod-mirror@`` goes down only by a barrier or when nobody here requires it: a crashed provider leaves a
-Requires= dependant running, as on one node. ``synod-bound@`` goes down when the provider is not up.
+Requires= dependent running, as on one node. ``synod-bound@`` goes down when the provider is not up.
 Both may stay for a start that waits at its gate: their stop would cancel it.
 What an exclusive unit requires has neither: the gate waits for it, and the barrier stops the unit.
 """
@@ -11,13 +11,13 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import Desk
-from synod.engine.dependencies.publisher import Exports
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import RemoveUp, WriteUp
-from synod.model.saved_state import BLANK, Memo
+from synod.model.saved_state import BLANK, SavedState
 from synod.model.unit_state import bound_of, mirror_of
 
 LINGER_USEC: Final = Usec(10 * USEC_PER_SEC)
@@ -28,14 +28,14 @@ class Mirrors:
     """Up files and mirror targets, driven by readiness and by who needs them here."""
 
     def __init__(
-        self, desk: Desk, readiness: Readiness, exports: Exports, barriers: Barriers,
-        known: tuple[UnitName, ...], memos: Memos,
+        self, view: NodeView, readiness: Readiness, publisher: Publisher, barriers: StopBarriers,
+        known: tuple[UnitName, ...], saved: SavedStates,
     ) -> None:  # fmt: skip
-        self._desk = desk
+        self._view = view
         self._readiness = readiness
-        self._exports = exports
+        self._publisher = publisher
         self._barriers = barriers
-        self._memos = memos
+        self._saved = saved
         self._files: dict[UnitName, None] = dict.fromkeys(known)
         self._jobs: dict[int, UnitName] = {}
         self._unbinding: dict[int, UnitName] = {}
@@ -46,16 +46,16 @@ class Mirrors:
         """Providers whose bound targets have gone down with them; and the users seen to be down since."""
         self.awaited: dict[UnitName, int] = {}
         """Providers that an await waits for, with how many."""
-        self.gated: Final = barriers.felling.gated
+        self.gated: Final = barriers.mirror_stops.gated
 
     @property
     def deadline(self) -> Usec | None:
         """When the first mirror has lingered long enough."""
         return Usec(min(self._idle_since.values()) + LINGER_USEC) if self._idle_since else None
 
-    def look(self, provider: UnitName) -> None:
+    def reconcile(self, provider: UnitName) -> None:
         """Bring the mirrors of one provider in line, once it is known who needs them here."""
-        is_known = self._desk.is_settled and self._desk.are_units_read and self._exports.is_known(provider)
+        is_known = self._view.is_settled and self._view.are_units_read and self._publisher.is_known(provider)
         if not is_known or provider in self._busy:
             return
         users = self._users(provider)
@@ -65,7 +65,7 @@ class Mirrors:
         mirrored = [name for name in users if self._has_mirror(name, provider)]
         is_used = bool(mirrored or provider in self.awaited)
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
-        mirror, bound = self._desk.seen(mirror_of(provider)), self._desk.seen(bound_of(provider))
+        mirror, bound = self._view.seen(mirror_of(provider)), self._view.seen(bound_of(provider))
         if is_up or is_behind:
             self._fallen.pop(provider, None)
         if is_up:
@@ -90,7 +90,7 @@ class Mirrors:
         PID 1 drops the job of a target that is up, and the await with it. Requires= outlives a crash only if
         the mirror does.
         """
-        if provider in self.awaited or self._is_barred(provider) or self._desk.row(provider).is_done:
+        if provider in self.awaited or self._is_barred(provider) or self._view.row(provider).is_done:
             return False
         staying = self._staying(provider, users)
         # For them alone it is never in the way, and its stop might cancel a start that has not shown yet.
@@ -98,7 +98,7 @@ class Mirrors:
 
     def _staying(self, provider: UnitName, users: list[UnitName]) -> list[UnitName]:
         """List the users that outlive a crash of the provider, and would go down with its mirror."""
-        specs = (self._desk.specs[name] for name in users)
+        specs = (self._view.specs[name] for name in users)
         free = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
         return [spec.unit for spec in free if provider in spec.requires]
 
@@ -107,43 +107,43 @@ class Mirrors:
 
         So what is bound goes down late, when the provider came back while no agent here could hear of it.
         """
-        bound = self._desk.seen(bound_of(provider))
-        known = self._memos.of(bound.unit).revision
+        bound = self._view.seen(bound_of(provider))
+        known = self._saved.of(bound.unit).revision
         if bound.is_gone:
-            self._memos.leave(bound.unit, BLANK)
+            self._saved.leave(bound.unit, BLANK)
         elif bound.active == "active" and self._readiness.is_confirmed(provider):
             epoch = self._readiness.run_of(provider)
             if 0 < known < epoch:
                 return True
-            self._memos.leave(bound.unit, Memo(revision=epoch))
+            self._saved.leave(bound.unit, SavedState(revision=epoch))
         return False
 
     def _bring_up(self, provider: UnitName, users: list[UnitName]) -> None:
-        desk = self._desk
-        if desk.is_stopping:
+        view = self._view
+        if view.is_stopping:
             return  # PID 1 refuses every start, as often as it is asked
         # A unit that is still to be started brings the target along.
-        if desk.seen(mirror_of(provider)).is_gone and not all(desk.seen(name).is_gone for name in users):
+        if view.seen(mirror_of(provider)).is_gone and not all(view.seen(name).is_gone for name in users):
             self._run("start", provider, mirror_of(provider))
-        if desk.seen(bound_of(provider)).is_gone and any(self._binds(name, provider) for name in users):
+        if view.seen(bound_of(provider)).is_gone and any(self._binds(name, provider) for name in users):
             self._run("start", provider, bound_of(provider))
 
     def stopping(self, provider: UnitName) -> None:
         """Take down a lingering mirror of a provider that stops by a job.
 
-        With dependants here the barrier does it, in order.
+        With dependents here the barrier does it, in order.
         """
         if not any(self._is_alive(name) for name in self._users(provider)) and not self._is_barred(provider):
-            mirror = self._desk.seen(mirror_of(provider))
+            mirror = self._view.seen(mirror_of(provider))
             if mirror.active == "active" and provider not in self._busy:
                 self._run("stop", provider, mirror.unit)
 
     def _linger(self, provider: UnitName) -> None:
-        since = self._idle_since.setdefault(provider, self._desk.now)
-        if since + LINGER_USEC <= self._desk.now and not self._is_barred(provider):
+        since = self._idle_since.setdefault(provider, self._view.now)
+        if since + LINGER_USEC <= self._view.now and not self._is_barred(provider):
             del self._idle_since[provider]
             self._run("stop", provider, mirror_of(provider))
-            if not self._desk.seen(bound_of(provider)).is_gone:
+            if not self._view.seen(bound_of(provider)).is_gone:
                 self._run("stop", provider, bound_of(provider))
 
     def _unbind(self, provider: UnitName, users: list[UnitName], *, is_behind: bool) -> None:
@@ -155,17 +155,17 @@ class Mirrors:
         """
         bound = [name for name in users if self._binds(name, provider)]
         if provider in self._fallen:  # its end is dealt with: what can do without it may be back
-            bound = [name for name in bound if provider in self._desk.specs[name].binds_to]
-        felling = self._barriers.felling
-        is_awaited = felling.would_cancel(provider, bound)
+            bound = [name for name in bound if provider in self._view.specs[name].binds_to]
+        mirror_stops = self._barriers.mirror_stops
+        is_awaited = mirror_stops.would_cancel(provider, bound)
         is_kept = is_behind or is_awaited or any(map(self._is_alive, self._staying(provider, users)))
-        exposed = [name for name in bound if not felling.is_shut_out(name)]
+        exposed = [name for name in bound if not mirror_stops.is_shut_out(name)]
         if is_kept and not exposed:
-            self._memos.leave(bound_of(provider), BLANK)
-            self._desk.touch([provider] if is_behind else [])
+            self._saved.leave(bound_of(provider), BLANK)
+            self._view.touch([provider] if is_behind else [])
         elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
-            for seen in map(self._desk.seen, exposed):  # this is done at every look: each is stopped once
-                if not (seen.is_down or seen.is_unclear or self._desk.is_being_stopped(seen.unit)):
+            for seen in map(self._view.seen, exposed):  # this is done at every look: each is stopped once
+                if not (seen.is_down or seen.is_unclear or self._view.is_being_stopped(seen.unit)):
                     self._take_along(seen.unit, provider)
         else:
             # Not by the target alone: it carries no job to what could run without the provider, and an agent
@@ -176,77 +176,81 @@ class Mirrors:
 
     def _will_go(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit will soon be down behind a closed gate, without a stop of the bound target."""
-        return provider in self._desk.specs[unit].binds_to and unit not in self._desk.defiant
+        return provider in self._view.specs[unit].binds_to and unit not in self._view.stop_failed
 
     def _take_along(self, unit: UnitName, provider: UnitName) -> None:
         """Stop a unit until the provider is back; at an open gate an instance may have started unseen."""
-        desk, felling, spec = self._desk, self._barriers.felling, self._desk.specs[unit]
-        if not desk.seen(unit).is_gone:
+        view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
+        if not view.seen(unit).is_gone:
             self._barriers.paused[unit] = provider
-            desk.stop(unit)
-        elif provider in spec.binds_to and not spec.is_exclusive and not felling.is_shut_out(unit):
-            felling.unseen[unit] = provider
-            desk.stop(unit)
+            view.stop(unit)
+        elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_shut_out(unit):
+            mirror_stops.unseen[unit] = provider
+            view.stop(unit)
 
     def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop again what ran on after it was to go down with the provider; not what was started anew."""
-        desk, fallen = self._desk, self._fallen.setdefault(provider, {})
+        view, fallen = self._view, self._fallen.setdefault(provider, {})
         for name in users:
             if self._barriers.paused.get(name) != provider or not self._binds(name, provider):
                 continue
-            if desk.seen(name).is_down and provider not in desk.specs[name].binds_to:
+            if view.seen(name).is_down and provider not in view.specs[name].binds_to:
                 fallen[name] = None
-            is_left = desk.seen(name).is_up and name not in fallen
-            if is_left and name not in desk.defiant and not desk.is_being_stopped(name):
-                desk.stop(name)
+            is_left = view.seen(name).is_up and name not in fallen
+            if is_left and name not in view.stop_failed and not view.is_being_stopped(name):
+                view.stop(name)
 
     def _stop_short(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop what is bound to more instances than are left, or to one that is up elsewhere only."""
         for name in users:
-            spec = self._desk.spec(name)
+            spec = self._view.spec(name)
             if spec is None or provider not in spec.binds_to:
                 continue
-            is_short = self._desk.seen(name).is_up and not self._readiness.serves(provider, spec)
-            if is_short and name not in self._desk.defiant:
+            is_short = self._view.seen(name).is_up and not self._readiness.serves(provider, spec)
+            if is_short and name not in self._view.stop_failed:
                 self._barriers.paused[name] = provider
-                self._desk.stop(name)
+                self._view.stop(name)
 
     def _is_barred(self, provider: UnitName) -> bool:
         return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
 
     def _users(self, provider: UnitName) -> list[UnitName]:
         """List this node's units that name the provider."""
-        edges = self._desk.state.edges
+        edges = self._view.state.edges
         users = {**edges.named_by.get(provider, {}), **edges.bound_by.get(provider, {})}
-        return [name for name in users if name in self._desk.specs]
+        return [name for name in users if name in self._view.specs]
 
     def _is_alive(self, unit: UnitName) -> bool:
         """Whether a unit runs here, is about to, or has the right to."""
-        return not self._desk.seen(unit).is_gone or self._desk.grant(unit) is not None
+        return not self._view.seen(unit).is_gone or self._view.grant(unit) is not None
 
     def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a mirror is started for a unit; one that is up stays for any, whose file may be older."""
-        return provider in self._desk.specs[unit].awaited or self._binds(unit, provider)
+        return provider in self._view.specs[unit].awaited or self._binds(unit, provider)
 
     def _binds(self, unit: UnitName, provider: UnitName) -> bool:
-        spec = self._desk.spec(unit)
-        is_bound = unit in self._desk.state.edges.bound_by.get(provider, {})
+        spec = self._view.spec(unit)
+        is_bound = unit in self._view.state.edges.bound_by.get(provider, {})
         return is_bound or (spec is not None and provider in spec.binds_to)
 
     def _mark(self, provider: UnitName, *, is_up: bool) -> None:
         if is_up and provider not in self._files:
             self._files[provider] = None
-            self._desk.put(WriteUp(unit=provider))
+            self._view.put(WriteUp(unit=provider))
         elif not is_up and provider in self._files:
             del self._files[provider]
-            self._desk.put(RemoveUp(unit=provider))
+            self._view.put(RemoveUp(unit=provider))
 
     def has_file(self, provider: UnitName) -> bool:
         """Whether waiters for the provider are skipped."""
         return provider in self._files
 
     def _run(self, verb: str, provider: UnitName, unit: UnitName) -> None:
-        job = self._barriers.felling.stop(provider, unit) if verb == "stop" else self._desk.run(verb, unit)
+        job = (
+            self._barriers.mirror_stops.stop(provider, unit)
+            if verb == "stop"
+            else self._view.run(verb, unit)
+        )
         self._jobs[job] = provider
         self._busy[provider] = None
         if verb == "stop" and unit == bound_of(provider):
@@ -255,21 +259,21 @@ class Mirrors:
     def job_done(self, job: int, result: str) -> None:
         """Note that a job ended; one provider has one pair of jobs at a time (race 3)."""
         bound = self._unbinding.pop(job, None)
-        if bound is not None and result != "unknown":  # also if a dependant's next start has cancelled it
-            self._memos.leave(bound, BLANK)
+        if bound is not None and result != "unknown":  # also if a dependent's next start has cancelled it
+            self._saved.leave(bound, BLANK)
         provider = self._jobs.pop(job, None)
         if provider is not None and provider not in self._jobs.values():
             del self._busy[provider]
-            self._desk.touch([provider])
+            self._view.touch([provider])
 
     def tick(self) -> None:
         """Stop what has lingered long enough."""
         for provider, since in list(self._idle_since.items()):
-            if since + LINGER_USEC <= self._desk.now:
-                self.look(provider)
+            if since + LINGER_USEC <= self._view.now:
+                self.reconcile(provider)
                 if self._idle_since.get(provider) == since:
-                    self._idle_since[provider] = self._desk.now  # not now: a barrier or a job is under way
+                    self._idle_since[provider] = self._view.now  # not now: a barrier or a job is under way
 
     def reread(self) -> None:
         """Look at every provider with an up file: this node's annotations changed."""
-        self._desk.touch(self._files)
+        self._view.touch(self._files)

@@ -5,73 +5,75 @@ Without a hold nobody would ask whether the unit may go down; so it is up for ot
 """
 
 from synod.base.ids import UnitName
-from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.restart_deps import Along
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.dependencies.restart_deps import RestartDependencies
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.model.commands import Desired
 from synod.model.unit_state import DOWN_JOBS, DOWN_STATES, hold_of
 
 
-class Exports:
+class Publisher:
     """Starts holds, and publishes what is up."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers, along: Along) -> None:
-        self._desk = desk
+    def __init__(
+        self, view: NodeView, readiness: Readiness, barriers: StopBarriers, restart_deps: RestartDependencies
+    ) -> None:
+        self._view = view
         self._readiness = readiness
         self._barriers = barriers
-        self._along = along
+        self._restart_deps = restart_deps
         self._holds: dict[UnitName, int] = {}
         """Units whose hold was started, and the job for it."""
         self._judged: dict[UnitName, None] = {}
         """Units that this agent has looked at by the log of today: before, it tells nobody of them."""
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Bring what the others know of one unit in line with what it does."""
-        desk, seen, hold = self._desk, self._desk.seen(unit), self._desk.seen(hold_of(unit))
-        if not desk.are_units_read:
+        view, seen, hold = self._view, self._view.seen(unit), self._view.seen(hold_of(unit))
+        if not view.are_units_read:
             return  # until then the word of the agent before this one counts
-        spec = desk.spec(unit)
-        grant = desk.grant(unit)
-        is_ours = desk.is_settled and spec is not None and (grant is not None or not spec.is_exclusive)
+        spec = view.spec(unit)
+        grant = view.grant(unit)
+        is_ours = view.is_settled and spec is not None and (grant is not None or not spec.is_exclusive)
         is_held = hold.is_up  # also while it passes a reload on
         is_bare = seen.is_up and hold.active in DOWN_STATES and not hold.job
         if is_ours and is_bare:
-            is_coming = desk.is_being_started(unit)  # and the hold with it
-            if unit not in self._holds and unit in desk.gates and not is_coming and not desk.is_stopping:
-                self._holds[unit] = desk.run("start", hold_of(unit))
-        if is_held or not seen.is_up or unit not in desk.gates:
+            is_coming = view.is_being_started(unit)  # and the hold with it
+            if unit not in self._holds and unit in view.gates and not is_coming and not view.is_stopping:
+                self._holds[unit] = view.run("start", hold_of(unit))
+        if is_held or not seen.is_up or unit not in view.gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
         # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
         is_over = is_bare and not seen.job and self._barriers.is_for_a_restart(unit)
-        if is_over or (seen.is_up and (is_held or unit in desk.defiant)):
+        if is_over or (seen.is_up and (is_held or unit in view.stop_failed)):
             self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
         is_going = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
         is_told = self._readiness.exported(unit) and unit in self._judged
         is_going = is_going or (self._is_about_to_stop(unit) and not is_told)
-        if desk.is_settled and unit not in self._judged:
+        if view.is_settled and unit not in self._judged:
             self._judged[unit] = None
-            if unit in desk.state.edges.named_by or unit in desk.state.edges.bound_by:
-                desk.touch([unit])  # its mirrors have waited for that
+            if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
+                view.touch([unit])  # its mirrors have waited for that
         is_up = is_ours and is_held and seen.is_up and not is_going
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
             is_stopping = self._barriers.is_raised(unit) or seen.job in DOWN_JOBS
-            self._along.before_news(unit, is_up=is_up)
+            self._restart_deps.before_news(unit, is_up=is_up)
             self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
         if seen.is_gone:
             self._barriers.lower(unit)
 
     def is_known(self, unit: UnitName) -> bool:
         """Whether readiness is right about this node's copy of a unit: a new agent has to look first."""
-        return unit in self._judged or unit not in self._desk.specs
+        return unit in self._judged or unit not in self._view.specs
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
         """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""
-        desk, grant = self._desk, self._desk.grant(unit)
-        is_unwanted = grant is not None and (grant.is_revoked or desk.row(unit).desired is Desired.STOPPED)
-        return desk.is_being_stopped(unit) or (is_unwanted and desk.is_being_started(unit))
+        view, grant = self._view, self._view.grant(unit)
+        is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
+        return view.is_being_stopped(unit) or (is_unwanted and view.is_being_started(unit))
 
     def job_lost(self, job: int) -> None:
         """Note that PID 1 may never have taken a job."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.protocol.messages import Announce, Export, Ready
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
@@ -31,8 +31,8 @@ class _Voice:
 class Readiness:
     """The exports of all nodes, this one's included."""
 
-    def __init__(self, desk: Desk, up_files: tuple[UnitName, ...], gates: dict[UnitName, Epoch]) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, up_files: tuple[UnitName, ...], gates: dict[UnitName, Epoch]) -> None:
+        self._view = view
         self._voices: dict[NodeName, _Voice] = {}
         self._known: Final = dict.fromkeys(up_files)
         """What was up as an earlier agent of this node knew: good until those who run it have spoken."""
@@ -46,8 +46,8 @@ class Readiness:
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes on which the unit is up."""
-        nodes = self._desk.state.nodes
-        found = [self._desk.me] if unit in self._mine else []
+        nodes = self._view.state.nodes
+        found = [self._view.me] if unit in self._mine else []
         for name, voice in self._voices.items():
             row = nodes.get(name)
             if unit not in voice.exports or row is None or row.state not in _SPEAKING:
@@ -60,40 +60,40 @@ class Readiness:
 
     def runners(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes to which an order for the unit goes; of who has not spoken yet the log tells."""
-        desk = self._desk
-        spoken = (*self._voices, *([desk.me] if desk.are_units_read else []))
+        view = self._view
+        spoken = (*self._voices, *([view.me] if view.are_units_read else []))
         presumed = [
             name
-            for name, active in desk.row(unit).observed.items()
-            if active == "active" and name not in spoken and desk.state.nodes[name].state is NodeState.ONLINE
+            for name, active in view.row(unit).observed.items()
+            if active == "active" and name not in spoken and view.state.nodes[name].state is NodeState.ONLINE
         ]
         return tuple(sorted({*self.holders(unit), *presumed}))
 
     def under_way(self, unit: UnitName) -> set[str | None]:
         """Return what the log has observed of the instances that are neither up nor over."""
-        row, holders = self._desk.row(unit), self.holders(unit)
+        row, holders = self._view.row(unit), self.holders(unit)
         nodes = [grant.node for grant in row.grants.values()]
         if row.spec is not None and not row.spec.is_exclusive:
-            there = (name for name in row.observed if self._desk.state.nodes[name].state is NodeState.ONLINE)
+            there = (name for name in row.observed if self._view.state.nodes[name].state is NodeState.ONLINE)
             nodes = [name for name in there if not row.has_ended_on(name)]
         return {row.observed.get(name) for name in nodes if name not in holders}
 
     def _mute(self, unit: UnitName) -> list[NodeName]:
         """List the nodes that have the unit by the log, and have said nothing since this agent began."""
-        row, nodes = self._desk.row(unit), self._desk.state.nodes
+        row, nodes = self._view.row(unit), self._view.state.nodes
         is_free = row.spec is not None and not row.spec.is_exclusive
         names = row.reports if is_free else [grant.node for grant in row.grants.values()]
         return [
             name
             for name in names
-            if name != self._desk.me and name not in self._voices and nodes[name].state in _SPEAKING
+            if name != self._view.me and name not in self._voices and nodes[name].state in _SPEAKING
         ]
 
     def _is_granted(self, unit: UnitName, node: NodeName, epoch: Epoch) -> bool:
         """Whether the log does not contradict a peer's word, which may be old when there is no stream."""
-        if epoch == EPOCH_NONE or epoch > self._desk.state.applied:
+        if epoch == EPOCH_NONE or epoch > self._view.state.applied:
             return True
-        grant = self._desk.row(unit).grant_on(node)
+        grant = self._view.row(unit).grant_on(node)
         return grant is not None and grant.epoch == epoch
 
     def is_up(self, unit: UnitName) -> bool:
@@ -107,7 +107,7 @@ class Readiness:
         """
         holders = self.holders(provider)
         if is_sure:
-            holders = tuple(name for name in holders if name == self._desk.me or name in self._fresh)
+            holders = tuple(name for name in holders if name == self._view.me or name in self._fresh)
         return self.suffice(holders, provider, spec)
 
     def suffice(self, holders: Collection[NodeName], provider: UnitName, spec: UnitSpec | None) -> bool:
@@ -118,7 +118,7 @@ class Readiness:
         share = spec.share_of(provider) if spec is not None else None
         if share is None:
             return bool(holders)
-        nodes = [node for name, node in self._desk.state.nodes.items() if name in holders]
+        nodes = [node for name, node in self._view.state.nodes.items() if name in holders]
         return share.count <= sum(
             all(one.holds(node.attribute(one.attribute)) for one in share.where) for node in nodes
         )
@@ -128,11 +128,11 @@ class Readiness:
 
         None when any instance will do.
         """
-        other = self._desk.row(provider).spec
+        other = self._view.row(provider).spec
         if spec is None or other is None or other.instances == 1 or provider not in spec.colocate_with:
             return ()
-        nodes = tuple(grant.node for grant in self._desk.row(spec.unit).grants.values())
-        return (self._desk.me,) if self._desk.me in nodes else nodes
+        nodes = tuple(grant.node for grant in self._view.row(spec.unit).grants.values())
+        return (self._view.me,) if self._view.me in nodes else nodes
 
     def claimants(self, unit: UnitName) -> list[NodeName]:
         """List the peers that say or said last that the unit is up there, whatever the log knows.
@@ -143,7 +143,7 @@ class Readiness:
         return [name for name, boot in claims if not self._is_fenced(name, boot)]
 
     def _is_fenced(self, name: NodeName, boot: str) -> bool:
-        row = self._desk.state.nodes.get(name)
+        row = self._view.state.nodes.get(name)
         return row is not None and row.state is NodeState.FENCED and row.boot == boot
 
     def is_confirmed(self, unit: UnitName) -> bool:
@@ -151,7 +151,7 @@ class Readiness:
 
         What runs already is not stopped for the want of it: a stream that is reset is no news of a provider.
         """
-        return any(name == self._desk.me or name in self._fresh for name in self.holders(unit))
+        return any(name == self._view.me or name in self._fresh for name in self.holders(unit))
 
     def is_heard(self, peer: NodeName) -> bool:
         """Whether a peer has told of its units by a way that is still there, and so can answer a barrier."""
@@ -167,11 +167,11 @@ class Readiness:
 
         Of such a unit a later epoch shows that it was down in between (safety rule 5.2).
         """
-        spec, holders = self._desk.spec(unit), self.holders(unit)
+        spec, holders = self._view.spec(unit), self.holders(unit)
         is_single = spec is not None and spec.instances == 1 and not spec.starts_first
         if not is_single or len(holders) != 1 or not self.is_confirmed(unit):
             return EPOCH_NONE
-        exports = self._mine if holders[0] == self._desk.me else self._voices[holders[0]].exports
+        exports = self._mine if holders[0] == self._view.me else self._voices[holders[0]].exports
         return exports[unit]
 
     def lost(self, peer: NodeName) -> None:
@@ -186,7 +186,7 @@ class Readiness:
             del ways[by]
             if not ways:
                 del self._fresh[node]
-                self._desk.touch(self.exports_of(node))
+                self._view.touch(self.exports_of(node))
 
     def exported(self, unit: UnitName) -> bool:
         """Whether this node says that the unit is up here."""
@@ -203,26 +203,26 @@ class Readiness:
         else:
             self._mine.pop(unit, None)
         self.sequence += 1
-        self._desk.touch([unit])
+        self._view.touch([unit])
         message = Ready(
-            boot=self._desk.boot,
-            agent=self._desk.agent,
+            boot=self._view.boot,
+            agent=self._view.agent,
             sequence=self.sequence,
             unit=unit,
             epoch=epoch,
             is_up=is_up,
             is_stopping=is_stopping,
         )
-        for helper, node in self._desk.ways:
-            self._desk.send_by(helper, node, message)
+        for helper, node in self._view.ways:
+            self._view.send_by(helper, node, message)
 
     def greet(self, helper: NodeName, node: NodeName) -> None:
         """Tell a node, by a new way, all that this one exports."""
         exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._mine.items())
         message = Announce(
-            boot=self._desk.boot, agent=self._desk.agent, exports=exports, sequence=self.sequence
+            boot=self._view.boot, agent=self._view.agent, exports=exports, sequence=self.sequence
         )
-        self._desk.send_by(helper, node, message)
+        self._view.send_by(helper, node, message)
 
     def hear_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
         """Replace what a node said before, unless it has said something later by another way."""
@@ -231,13 +231,13 @@ class Readiness:
             return
         self._fresh.setdefault(peer, {})[by] = None
         if peer not in self._voices:
-            self._desk.touch(self._known)
+            self._view.touch(self._known)
         exports = {export.unit: export.epoch for export in message.exports}
         known = old.sequence if (old.boot, old.agent) == (message.boot, message.agent) else 0
         if not 0 < message.sequence < known:
             sequence = max(known, message.sequence)
             self._voices[peer] = _Voice(message.boot, message.agent, sequence, exports)
-        self._desk.touch([*old.exports, *exports])
+        self._view.touch([*old.exports, *exports])
 
     def hear(self, peer: NodeName, message: Ready) -> bool:
         """Take one changed export; return whether it was news."""
@@ -253,7 +253,7 @@ class Readiness:
             voice.exports[message.unit] = message.epoch
         else:
             voice.exports.pop(message.unit, None)
-        self._desk.touch([message.unit])
+        self._view.touch([message.unit])
         return True
 
     def retract(self, peer: NodeName, unit: UnitName) -> None:
@@ -261,7 +261,7 @@ class Readiness:
         voice = self._voices.get(peer)
         if voice is not None:
             voice.exports.pop(unit, None)
-        self._desk.touch([unit])
+        self._view.touch([unit])
 
     def exports_of(self, peer: NodeName) -> tuple[UnitName, ...]:
         """List what a peer said it exports, whatever its state, or may have said to an earlier agent."""

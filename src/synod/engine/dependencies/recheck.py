@@ -9,19 +9,19 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import NO_UNIT, Desk
+from synod.engine.context.view import NO_UNIT, NodeView
 from synod.engine.dependencies.graph import leaving
-from synod.engine.dependencies.start_check import Judge
+from synod.engine.dependencies.start_check import StartCheck
 
 AGAIN_USEC: Final = Usec(1 * USEC_PER_SEC)
 
 
-class Patience:
+class Rechecks:
     """Has units looked at again, as long as they wait."""
 
-    def __init__(self, desk: Desk, judge: Judge) -> None:
-        self._desk = desk
-        self._judge = judge
+    def __init__(self, view: NodeView, start_check: StartCheck) -> None:
+        self._view = view
+        self._start_check = start_check
         self._waiting: dict[UnitName, UnitName] = {}
         """Who waits, and one for which it does."""
         self._again_at = Usec(0)
@@ -31,24 +31,24 @@ class Patience:
         """When to look again."""
         return self._again_at if self._waiting else None
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Note whether a unit waits here for one in order with it, or the hold of one that is up does."""
-        desk = self._desk
-        is_here = unit in desk.specs and (desk.grant(unit) is not None or not desk.is_exclusive(unit))
-        is_shut = desk.seen(unit).is_down or desk.is_without_hold(unit)
-        is_meant = is_here and is_shut and (desk.row(unit).is_due or desk.seen(unit).is_called)
+        view = self._view
+        is_here = unit in view.specs and (view.grant(unit) is not None or not view.is_exclusive(unit))
+        is_shut = view.seen(unit).is_down or view.is_without_hold(unit)
+        is_meant = is_here and is_shut and (view.row(unit).is_due or view.seen(unit).is_called)
         pending = self._awaited(unit) if is_meant else None
         if pending is None:
             self._waiting.pop(unit, None)
             return
         if not self._waiting:
-            self._again_at = Usec(desk.now + AGAIN_USEC)
+            self._again_at = Usec(view.now + AGAIN_USEC)
         self._waiting[unit] = pending
 
     def _awaited(self, unit: UnitName) -> UnitName | None:
-        return self._judge.pending(unit, self._waiting.get(unit, NO_UNIT)) or leaving(self._desk, unit)
+        return self._start_check.pending(unit, self._waiting.get(unit, NO_UNIT)) or leaving(self._view, unit)
 
     def tick(self) -> None:
         """Look at all that wait."""
-        self._again_at = Usec(self._desk.now + AGAIN_USEC)
-        self._desk.touch(self._waiting)
+        self._again_at = Usec(self._view.now + AGAIN_USEC)
+        self._view.touch(self._waiting)

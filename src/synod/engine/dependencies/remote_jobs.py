@@ -12,13 +12,13 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Reply
-from synod.engine.protocol.messages import Order, OrderDone
+from synod.engine.protocol.messages import RemoteJob, RemoteJobDone
 from synod.model.commands import NodeState
 
-PATIENCE_USEC: Final = Usec(120 * USEC_PER_SEC)
+TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
 """Longer than the 90 s that PID 1 gives a start or a stop."""
 WITH: Final = "reload-with"
 """The verb of a reload that was passed on: it matters to nobody whether it succeeds."""
@@ -48,11 +48,11 @@ class _Given:
     silent: list[NodeName] = field(default_factory=list)
 
 
-class Orders:
+class RemoteJobs:
     """Orders given by clients of this node, and orders carried out for peers."""
 
-    def __init__(self, desk: Desk, readiness: Readiness) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, readiness: Readiness) -> None:
+        self._view = view
         self._readiness = readiness
         self._count = 0
         self._given: dict[int, _Given] = {}
@@ -71,10 +71,10 @@ class Orders:
         if not holders:
             return False
         self._count += 1
-        given = _Given(client, unit, verb, Usec(self._desk.now + PATIENCE_USEC), dict.fromkeys(holders))
+        given = _Given(client, unit, verb, Usec(self._view.now + TIMEOUT_USEC), dict.fromkeys(holders))
         self._given[self._count] = given
         for node in holders:
-            self._send(node, Order(order=self._count, unit=unit, verb=verb))
+            self._send(node, RemoteJob(order=self._count, unit=unit, verb=verb))
         return True
 
     def pass_reload(self, client: int, unit: UnitName) -> None:
@@ -83,38 +83,38 @@ class Orders:
         queue = [] if unit in self._passed else [unit]
         self._passed.pop(unit, None)
         for current in queue:
-            for name in self._desk.state.edges.reloaded_with.get(current, ()):
+            for name in self._view.state.edges.reloaded_with.get(current, ()):
                 if name not in with_it and self._readiness.runners(name):
                     with_it[name] = None
                     queue.append(name)
-        orders = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]
-        if not orders:
-            self._desk.put(Reply(client=client, status=ExitStatus.SUCCESS))
+        remote_jobs = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]
+        if not remote_jobs:
+            self._view.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
-        deadline, together = Usec(self._desk.now + PATIENCE_USEC), _Round(len(orders))
-        for node, name in orders:
+        deadline, together = Usec(self._view.now + TIMEOUT_USEC), _Round(len(remote_jobs))
+        for node, name in remote_jobs:
             self._count += 1
             self._given[self._count] = _Given(client, name, "reload", deadline, {node: None}, round=together)
-            self._send(node, Order(order=self._count, unit=name, verb=WITH))
+            self._send(node, RemoteJob(order=self._count, unit=name, verb=WITH))
 
-    def _send(self, node: NodeName, order: Order) -> None:
-        if node == self._desk.me:
+    def _send(self, node: NodeName, order: RemoteJob) -> None:
+        if node == self._view.me:
             self.take(node, order)
         else:
-            self._desk.send(node, order)
+            self._view.send(node, order)
 
-    def take(self, peer: NodeName, order: Order) -> None:
+    def take(self, peer: NodeName, order: RemoteJob) -> None:
         """Carry out an order, once however often it arrives."""
         if order.verb not in VERBS or (peer, order.order) in self._taken.values():
             return
-        is_unread = not self._desk.are_units_read and self._desk.me in self._desk.row(order.unit).reports
-        if order.unit not in self._desk.specs and not is_unread:
+        is_unread = not self._view.are_units_read and self._view.me in self._view.row(order.unit).reports
+        if order.unit not in self._view.specs and not is_unread:
             self._answer(peer, order.order, "no such annotated unit")
         else:
             if order.verb == WITH:
                 self._passed[order.unit] = None
             verb = "reload" if order.verb == WITH else order.verb
-            job = self._desk.run(verb, order.unit, is_ordered=verb == "restart")
+            job = self._view.run(verb, order.unit, is_ordered=verb == "restart")
             self._taken[job] = (peer, order.order)
 
     def job_done(self, job: int, result: str, text: str) -> None:
@@ -124,12 +124,12 @@ class Orders:
             self._answer(*taken, text or result)
 
     def _answer(self, peer: NodeName, order: int, result: str) -> None:
-        if peer == self._desk.me:
-            self.hear_done(peer, OrderDone(order=order, result=result))
+        if peer == self._view.me:
+            self.hear_done(peer, RemoteJobDone(order=order, result=result))
         else:
-            self._desk.send(peer, OrderDone(order=order, result=result))
+            self._view.send(peer, RemoteJobDone(order=order, result=result))
 
-    def hear_done(self, peer: NodeName, message: OrderDone) -> None:
+    def hear_done(self, peer: NodeName, message: RemoteJobDone) -> None:
         """Take an answer; the client is answered with the last one."""
         given = self._given.get(message.order)
         if given is None or peer not in given.missing:
@@ -139,15 +139,15 @@ class Orders:
             given.failures.append(f"{peer}: {message.result}")
         self._conclude(message.order)
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Wait no longer for a node that is lost, or whose agent is not the one that had the order."""
-        desk = self._desk
+        view = self._view
         for number, given in list(self._given.items()):
-            for node in [node for node in given.missing if node != desk.me]:
-                agent, row = self._readiness.agent_of(node), desk.state.nodes.get(node)
-                if node not in desk.connected and agent is not None:
+            for node in [node for node in given.missing if node != view.me]:
+                agent, row = self._readiness.agent_of(node), view.state.nodes.get(node)
+                if node not in view.connected and agent is not None:
                     given.cut_off.setdefault(node, agent)
-                is_gone = not desk.is_near(node) and (row is None or row.state in _GONE)
+                is_gone = not view.is_near(node) and (row is None or row.state in _GONE)
                 if is_gone or given.cut_off.get(node, agent) != agent:
                     del given.missing[node]
                     given.silent.append(node)
@@ -167,18 +167,18 @@ class Orders:
 
     def _end(self, given: _Given, status: ExitStatus, text: str) -> None:
         if given.round is None:
-            self._desk.put(Reply(client=given.client, status=status, text=text))
+            self._view.put(Reply(client=given.client, status=status, text=text))
             return
         given.round.left -= 1
         given.round.told += [text] if text else []
         if not given.round.left:
             text = "; ".join(given.round.told)
-            self._desk.put(Reply(client=given.client, status=ExitStatus.SUCCESS, text=text))
+            self._view.put(Reply(client=given.client, status=ExitStatus.SUCCESS, text=text))
 
     def tick(self) -> None:
         """Report what was not answered in time as unknown."""
         for number, given in list(self._given.items()):
-            if given.deadline <= self._desk.now:
+            if given.deadline <= self._view.now:
                 given.silent += given.missing
                 given.missing.clear()
                 self._conclude(number)

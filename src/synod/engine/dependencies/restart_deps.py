@@ -13,12 +13,12 @@ from dataclasses import dataclass
 
 from synod.base.ids import NodeName, UnitName
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.graph import falling
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.stop_barrier import Barriers
-from synod.engine.protocol.requests import ReleaseHold
-from synod.model.commands import Desired, Wish
+from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.protocol.requests import HoldRequest
+from synod.model.commands import Desired, SetDesired
 from synod.model.spec import UnitSpec
 from synod.model.transaction import is_stopped_since, pulled_in
 
@@ -36,11 +36,13 @@ class _Restart:
     """Else it is by Restart=, which starts nothing that is only wanted."""
 
 
-class Along:
+class RestartDependencies:
     """The restarts whose barriers are under way."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers, proposals: Proposals) -> None:
-        self._desk = desk
+    def __init__(
+        self, view: NodeView, readiness: Readiness, barriers: StopBarriers, proposals: Proposals
+    ) -> None:
+        self._view = view
         self._readiness = readiness
         self._barriers = barriers
         self._proposals = proposals
@@ -51,38 +53,38 @@ class Along:
     def before_news(self, unit: UnitName, *, is_up: bool) -> None:
         """Note what runs before others are told that a unit is down: what is bound goes down at once."""
         self._ends.pop(unit, None)
-        if not is_up and unit in self._desk.state.edges.bound_by:
+        if not is_up and unit in self._view.state.edges.bound_by:
             self._ends[unit] = self._running(unit)
 
-    def note(self, request: ReleaseHold) -> None:
+    def note(self, request: HoldRequest) -> None:
         """Note what runs, before the barrier of a restart is raised."""
         running, earlier = self._running(request.unit), self._ends.pop(request.unit, {})
         if not request.has_failed:  # as on one node, Restart= does not reach what the crash has stopped
             running |= earlier
-        self._restarts[request.unit] = _Restart(self._desk.state.applied, running, not request.has_failed)
+        self._restarts[request.unit] = _Restart(self._view.state.applied, running, not request.has_failed)
 
     def _running(self, unit: UnitName) -> _Running:
         running, queue = {unit: self._readiness.holders(unit)}, [unit]
         for current in queue:
-            for name in falling(self._desk, current):
+            for name in falling(self._view, current):
                 if name not in running and (holders := self._readiness.holders(name)):
                     running[name] = holders
                     queue.append(name)
         return running
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Say the wishes of those whose barriers are over, unless a stop has taken their place."""
         for unit in [unit for unit in self._restarts if not self._barriers.is_awaited(unit)]:
             restart = self._restarts.pop(unit)
-            if self._desk.seen(unit).job not in ("", "stop"):
+            if self._view.seen(unit).job not in ("", "stop"):
                 for name in self._lacking(unit, restart):
-                    self._wish(name, restart.entry)
+                    self._set_desired(name, restart.entry)
 
     def _lacking(self, unit: UnitName, restart: _Restart) -> dict[UnitName, None]:
         """Name what the units pull in that have gone down with one, and is not on its way back."""
         found = dict[UnitName, None]()
         for name, holders in restart.running.items():
-            row, spec = self._desk.row(name), self._desk.spec(name)
+            row, spec = self._view.row(name), self._view.spec(name)
             if name == unit or (row.desired is Desired.STOPPED and row.revision > restart.entry):
                 continue
             if spec is not None and set(holders) - set(self._readiness.holders(name)):
@@ -92,18 +94,20 @@ class Along:
 
     def _is_idle(self, provider: UnitName, user: UnitSpec) -> bool:
         """Whether a provider stays down without a word; the stop of a required one is for its user too."""
-        row = self._desk.row(provider)
+        row = self._view.row(provider)
         if row.spec is None or row.is_done or row.is_left_alone or self._readiness.serves(provider, user):
             return False
         if row.desired is Desired.STOPPED:
             return provider not in user.needed
-        return not (row.spec.is_exclusive and row.is_wanted) or self._desk.holder(provider) is not None
+        return not (row.spec.is_exclusive and row.is_wanted) or self._view.holder(provider) is not None
 
-    def _wish(self, unit: UnitName, entry: int) -> None:
+    def _set_desired(self, unit: UnitName, entry: int) -> None:
         """Want a unit, unless that would undo a stop that is later than the restart."""
-        desk, rows = self._desk, self._desk.state.rows
-        under_way = map(self._proposals.wished, pulled_in(rows, unit))
+        view, rows = self._view, self._view.state.rows
+        under_way = map(self._proposals.proposed_state, pulled_in(rows, unit))
         if is_stopped_since(rows, unit, entry) or Desired.STOPPED in under_way:
             return
-        wish = Wish(unit=unit, desired=Desired.STARTED, node=desk.me, revision=desk.row(unit).revision)
-        self._proposals.put(wish, lambda _: None)
+        set_desired = SetDesired(
+            unit=unit, desired=Desired.STARTED, node=view.me, revision=view.row(unit).revision
+        )
+        self._proposals.put(set_desired, lambda _: None)

@@ -3,7 +3,7 @@
 
 The same words answer a waiting gate, ``synodctl why`` and the status line of a waiter.
 
-What the judge (``verdict``) says of a start.
+What the judge (``result``) says of a start.
 
 Why a unit that has a grant is not up, as far as it lies with the node that holds it.
 """
@@ -14,14 +14,14 @@ from typing import Final
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import NEVER, USEC_PER_SEC, Usec
-from synod.engine.context.view import NO_UNIT, Desk
-from synod.engine.dependencies.conflicts import left_of, rival_of
-from synod.engine.dependencies.eligibility import Places
+from synod.engine.context.view import NO_UNIT, NodeView
+from synod.engine.dependencies.conflicts import conflicting_unit, left_of
+from synod.engine.dependencies.eligibility import Eligibility
 from synod.engine.dependencies.graph import ground, leaving
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.model.commands import Desired, NodeState
-from synod.model.grants import turn_holder
+from synod.model.grants import start_lock_holder
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -33,29 +33,29 @@ FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
 TRYING: Final = (AUTO_RESTART, *MOVING_STATES)
 
 
-class Prospect(Enum):
+class Outlook(Enum):
     """What a start of a unit has before it."""
 
     UP = auto()
     WAITING = auto()
-    HOPELESS = auto()
+    UNSATISFIABLE = auto()
     """It will not come up unless somebody changes something."""
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class CheckResult:
     """A prospect and the sentence that explains it."""
 
-    prospect: Prospect
+    outlook: Outlook
     text: str
     is_circle: bool = False
     """Whether the units wait for each other."""
     stalled: UnitName = NO_UNIT
     """What is waited for that runs everywhere, has ended on all nodes, and starts only on a further word."""
 
-    def behind(self, text: str) -> "Verdict":
+    def behind(self, text: str) -> "CheckResult":
         """Return the verdict on a unit that cannot start without the one of this verdict."""
-        return Verdict(Prospect.WAITING, f"{text}: {self.text}", stalled=self.stalled)
+        return CheckResult(Outlook.WAITING, f"{text}: {self.text}", stalled=self.stalled)
 
 
 def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
@@ -93,14 +93,14 @@ def _news(state: ClusterState, row: Row, node: NodeName) -> str:
     return f"which has told: {told[-1]}" if told else ""
 
 
-class Judge:
+class StartCheck:
     """Reads the state, the readiness and the barriers; changes none of them."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, barriers: Barriers) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, readiness: Readiness, barriers: StopBarriers) -> None:
+        self._view = view
         self._readiness = readiness
         self._barriers = barriers
-        self.places: Final = Places(desk)
+        self.places: Final = Eligibility(view)
         self.unprepared: Final[dict[UnitName, None]] = {}
         """Units that restart, and have yet to ask for the commands that were done for their last start."""
         self._missed: dict[UnitName, UnitName] = {}
@@ -115,14 +115,14 @@ class Judge:
 
         For a unit that runs, its Restart= included, an old word of a provider is good enough.
         """
-        spec = self._desk.spec(unit)
-        if spec is None or self._desk.is_leaving or self._desk.is_stopping or unit in self.unprepared:
+        spec = self._view.spec(unit)
+        if spec is None or self._view.is_leaving or self._view.is_stopping or unit in self.unprepared:
             return False
-        if spec.is_exclusive and self._desk.yields(unit):
+        if spec.is_exclusive and self._view.yields(unit):
             return False
-        if self._desk.row(unit).lacks and not self._desk.is_without_hold(unit):
+        if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
-        if not is_running and (self._awaits_company(unit) or self.has_rival(unit)):
+        if not is_running and (self._awaits_company(unit) or self.has_conflict(unit)):
             return False
 
         def serves(name: UnitName) -> bool:
@@ -135,7 +135,7 @@ class Judge:
                 return False
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
-        return not self.pending(unit) and (is_running or leaving(self._desk, unit) is None)
+        return not self.pending(unit) and (is_running or leaving(self._view, unit) is None)
 
     def _serves(self, name: UnitName, spec: UnitSpec | None, *, is_sure: bool) -> bool:
         is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
@@ -143,19 +143,19 @@ class Judge:
 
     def is_wanting(self, unit: UnitName) -> bool:
         """Whether something that a unit requires is down, or on its way there."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         required = spec.requires if spec is not None else ()
         return not all(self._serves(name, spec, is_sure=False) for name in required)
 
     def concerned(self, unit: UnitName) -> dict[UnitName, None]:
         """Name the units for whose start news of this one may make a difference."""
-        edges, found = self._desk.state.edges, dict[UnitName, None]()
+        edges, found = self._view.state.edges, dict[UnitName, None]()
         for index in (edges.named_by, edges.needed_by, edges.before):
             found |= {name: None for name in index.get(unit, ()) if self._matters(unit, name)}
         for index in (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized):
             found |= dict.fromkeys(index.get(unit, ()))
-        if self._desk.row(unit).desired is Desired.STOPPED:
-            found |= {name: None for name in edges.after.get(unit, ()) if not self._desk.gates.get(name)}
+        if self._view.row(unit).desired is Desired.STOPPED:
+            found |= {name: None for name in edges.after.get(unit, ()) if not self._view.gates.get(name)}
         return found
 
     def _matters(self, provider: UnitName, unit: UnitName) -> bool:
@@ -163,21 +163,21 @@ class Judge:
 
         One that serves closes no gate; and behind the open gate of a grant nothing is waited for.
         """
-        is_open = bool(self._desk.gates.get(unit))
-        return not is_open or not self._serves(provider, self._desk.spec(unit), is_sure=True)
+        is_open = bool(self._view.gates.get(unit))
+        return not is_open or not self._serves(provider, self._view.spec(unit), is_sure=True)
 
     def _is_over(self, name: UnitName, spec: UnitSpec) -> bool:
         """Whether a provider has done its work for a unit that needs that, and not that it is active."""
-        row = self._desk.row(name)
+        row = self._view.row(name)
         if not row.is_done or name in spec.binds_to or name in spec.requisite:
             return False
-        done = [node for node in row.deeds if row.is_done_on(node)]
+        done = [node for node in row.oneshot_results if row.is_done_on(node)]
         return row.failure is not None or self._readiness.suffice(done, name, spec)
 
     def pending(self, unit: UnitName, likely: UnitName = NO_UNIT) -> UnitName | None:
         """Name a unit that this one comes after and that is on its way up; ``likely`` if that is one."""
-        names = dict.fromkeys(self._desk.state.edges.after.get(unit, {}))
-        own, spec = self._desk.specs.get(unit), self._desk.spec(unit)
+        names = dict.fromkeys(self._view.state.edges.after.get(unit, {}))
+        own, spec = self._view.specs.get(unit), self._view.spec(unit)
         if own is not None:
             names |= dict.fromkeys(own.after)
         if spec is not None and not any(self._readiness.serves(name, spec) for name in spec.after_any):
@@ -192,7 +192,7 @@ class Judge:
 
         Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
         """
-        row = self._desk.row(unit)
+        row = self._view.row(unit)
         states, is_free = self._readiness.under_way(unit), row.spec is not None and not row.spec.is_exclusive
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
@@ -201,7 +201,7 @@ class Judge:
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
-        return self._desk.holder(unit) is not None
+        return self._view.holder(unit) is not None
 
     def is_kept_down(self, unit: UnitName) -> bool:
         """Whether a unit that is down will not be started as things are."""
@@ -212,14 +212,14 @@ class Judge:
 
         The log may be about to say that this one stays down.
         """
-        cause, edges = self._barriers.paused.get(unit), self._desk.state.edges
-        if cause is not None and any(map(self._is_unheard, self._desk.row(unit).held)):
+        cause, edges = self._barriers.paused.get(unit), self._view.state.edges
+        if cause is not None and any(map(self._is_unheard, self._view.row(unit).stopped_with)):
             return True
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
             return False
-        if unit in ground(self._desk, cause):
+        if unit in ground(self._view, cause):
             return False
-        row = self._desk.row(cause)
+        row = self._view.row(cause)
         is_free = row.spec is not None and not row.spec.is_exclusive
         is_restarted = is_free and not self._readiness.under_way(cause).isdisjoint(TRYING)
         is_away = is_restarted and not self._readiness.is_up(cause)
@@ -227,12 +227,12 @@ class Judge:
 
     def _is_unheard(self, unit: UnitName) -> bool:
         """Whether what runs everywhere has gone down, and the log has yet to hear of it."""
-        row = self._desk.row(unit)
-        return row.is_seen_up and not self._desk.is_exclusive(unit) and not self._readiness.is_up(unit)
+        row = self._view.row(unit)
+        return row.is_seen_up and not self._view.is_exclusive(unit) and not self._readiness.is_up(unit)
 
-    def has_rival(self, unit: UnitName) -> bool:
+    def has_conflict(self, unit: UnitName) -> bool:
         """Whether a unit that conflicts with one may be running."""
-        return rival_of(self._desk, self._readiness, unit) is not None
+        return conflicting_unit(self._view, self._readiness, unit) is not None
 
     def is_rising(self, unit: UnitName) -> bool:
         """Whether a unit is not up, and may come up without a further word."""
@@ -240,8 +240,8 @@ class Judge:
 
     def _is_growing(self, unit: UnitName) -> bool:
         """Whether an instance that is not up may come up without a further word."""
-        row, holders = self._desk.row(unit), self._readiness.holders(unit)
-        if not row.is_due or self.is_held(unit) or self._is_doomed(unit):
+        row, holders = self._view.row(unit), self._readiness.holders(unit)
+        if not row.is_due or self.is_held(unit) or self._is_unsatisfiable(unit):
             return False
         return self._has_more(row, holders)
 
@@ -255,9 +255,9 @@ class Judge:
             return True
         return len(row.counted) < row.spec.instances and not all(self.places.refusals(row.unit).values())
 
-    def _is_doomed(self, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
+    def _is_unsatisfiable(self, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
         """Whether something that the unit requires will not come up: nobody waits for it then."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         if spec is None:
             return False
 
@@ -265,9 +265,9 @@ class Judge:
             holders = self._readiness.holders(name)
             if name in seen or (holders and (not spec.share_of(name) or self._readiness.serves(name, spec))):
                 return False
-            has_place = self._has_more(self._desk.row(name), holders) if holders else self._has_place(name)
-            is_stuck = self.is_held(name) or not has_place or bool(stands_in_the_way(self._desk.state, name))
-            return is_stuck or self._is_doomed(name, (*seen, unit))
+            has_place = self._has_more(self._view.row(name), holders) if holders else self._has_place(name)
+            is_stuck = self.is_held(name) or not has_place or bool(stands_in_the_way(self._view.state, name))
+            return is_stuck or self._is_unsatisfiable(name, (*seen, unit))
 
         if any(will_not_come(name) for name in spec.needed if not self._is_over(name, spec)):
             return True
@@ -277,20 +277,20 @@ class Judge:
 
     def _is_alone(self, unit: UnitName, spec: UnitSpec) -> bool:
         """Whether a unit that nobody moves, or can, is where what it needs is not, and will not be."""
-        row = self._desk.row(unit)
+        row = self._view.row(unit)
         is_placed = bool(spec.colocate_with and row.grants)
         if not row.is_left_alone and not (is_placed and all(self.places.refusals(unit).values())):
             return False
         return any(
             not self._readiness.serves(name, spec)
             and not self._is_over(name, spec)
-            and not self._has_more(self._desk.row(name), self._readiness.holders(name))
+            and not self._has_more(self._view.row(name), self._readiness.holders(name))
             for name in spec.needed
         )
 
     def _has_place(self, unit: UnitName) -> bool:
         """Whether some node runs, starts or might be given the unit."""
-        row = self._desk.row(unit)
+        row = self._view.row(unit)
         if row.spec is None:
             return True
         if not row.spec.is_exclusive:
@@ -299,20 +299,24 @@ class Judge:
 
     # What becomes of it?
 
-    def verdict(self, unit: UnitName, path: tuple[UnitName, ...] = (), *, overruled: int = 0) -> Verdict:
+    def evaluate(
+        self, unit: UnitName, path: tuple[UnitName, ...] = (), *, overruled: int = 0
+    ) -> CheckResult:
         """Say what a wanted unit's start has before it; a stop in the entry ``overruled`` does not count."""
         holders = self._readiness.holders(unit)
         if holders:
-            return Verdict(Prospect.UP, f"{unit} runs on {', '.join(holders)}")
+            return CheckResult(Outlook.UP, f"{unit} runs on {', '.join(holders)}")
         if unit in path:
             circle = " -> ".join([*path[path.index(unit) :], unit])
-            return Verdict(Prospect.HOPELESS, f"the units wait for each other: {circle}", is_circle=True)
-        if not self._desk.state.cluster_id:
-            return Verdict(Prospect.WAITING, "waiting for the cluster's log")
-        obstacle, row = stands_in_the_way(self._desk.state, unit), self._desk.row(unit)
+            return CheckResult(
+                Outlook.UNSATISFIABLE, f"the units wait for each other: {circle}", is_circle=True
+            )
+        if not self._view.state.cluster_id:
+            return CheckResult(Outlook.WAITING, "waiting for the cluster's log")
+        obstacle, row = stands_in_the_way(self._view.state, unit), self._view.row(unit)
         is_overruled = row.desired is Desired.STOPPED and row.revision == overruled and not row.lacks
         if obstacle and not is_overruled:
-            return Verdict(Prospect.HOPELESS, obstacle)
+            return CheckResult(Outlook.UNSATISFIABLE, obstacle)
         way = (*path, unit)
         return (
             self._precondition(unit)
@@ -321,45 +325,51 @@ class Judge:
             or self._placement(unit)
         )
 
-    def hindrance(self, unit: UnitName) -> Verdict | None:
+    def blocker(self, unit: UnitName) -> CheckResult | None:
         """Say what the start of a unit that runs has before it: what that requires may have ended."""
         return self._providers(unit, ())
 
-    def _precondition(self, unit: UnitName) -> Verdict | None:
+    def _precondition(self, unit: UnitName) -> CheckResult | None:
         """Say what others have to do before a unit can start, though it does not start them."""
-        spec, with_it = self._desk.spec(unit), self._desk.holder(unit)
+        spec, with_it = self._view.spec(unit), self._view.holder(unit)
         lacking = self._lacks(spec) if spec is not None else None
         if lacking is not None:
-            return Verdict(
-                Prospect.HOPELESS, f"{unit} needs {lacking} to run already (Requisite=), and it does not"
+            return CheckResult(
+                Outlook.UNSATISFIABLE, f"{unit} needs {lacking} to run already (Requisite=), and it does not"
             )
         if with_it is not None:
-            return Verdict(Prospect.HOPELESS, f"{unit} went down with {with_it}, and comes back with it")
-        rival = rival_of(self._desk, self._readiness, unit)
-        if rival is not None:
-            return Verdict(Prospect.WAITING, f"{unit} conflicts with {rival}, {left_of(self._desk, rival)}")
-        starting = turn_holder(self._desk.state.rows, self._desk.state.edges, unit)
+            return CheckResult(
+                Outlook.UNSATISFIABLE, f"{unit} went down with {with_it}, and comes back with it"
+            )
+        conflicting = conflicting_unit(self._view, self._readiness, unit)
+        if conflicting is not None:
+            return CheckResult(
+                Outlook.WAITING, f"{unit} conflicts with {conflicting}, {left_of(self._view, conflicting)}"
+            )
+        starting = start_lock_holder(self._view.state.rows, self._view.state.edges, unit)
         if starting is not None:
-            return Verdict(Prospect.WAITING, f"{unit} waits until {starting} has started (Serialize=)")
+            return CheckResult(Outlook.WAITING, f"{unit} waits until {starting} has started (Serialize=)")
         return None
 
     def _lacks(self, spec: UnitSpec) -> UnitName | None:
         """Name a unit that would have to run already, and does not."""
         return next(
             (name for name in spec.requisite
-             if not self._readiness.is_up(name) and not self._desk.row(name).is_wanted), None
+             if not self._readiness.is_up(name) and not self._view.row(name).is_wanted), None
         )  # fmt: skip
 
-    def _providers(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict | None:
-        spec = self._desk.spec(unit)
-        waiting: Verdict | None = None
+    def _providers(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
+        spec = self._view.spec(unit)
+        waiting: CheckResult | None = None
         for name in spec.needed if spec is not None else ():
             if spec is not None and self._is_over(name, spec):
                 continue
             below = self._lasting(name, path)
-            if below.prospect is Prospect.HOPELESS:
-                return Verdict(Prospect.HOPELESS, f"{unit} requires {name}: {below.text}", below.is_circle)
-            is_served = below.prospect is Prospect.UP and self._readiness.serves(name, spec)
+            if below.outlook is Outlook.UNSATISFIABLE:
+                return CheckResult(
+                    Outlook.UNSATISFIABLE, f"{unit} requires {name}: {below.text}", below.is_circle
+                )
+            is_served = below.outlook is Outlook.UP and self._readiness.serves(name, spec)
             if waiting is None and not is_served:
                 wanted = (spec.share_of(name) if spec is not None else None) or name
                 beside = self._readiness.beside(name, spec)
@@ -368,102 +378,110 @@ class Judge:
         waiting = waiting or self._any_provider(unit, path)
         if waiting is not None:
             return waiting
-        if (going := leaving(self._desk, unit)) is not None:
-            return Verdict(Prospect.WAITING, f"{unit} waits until {going} has stopped (After=, Before=)")
+        if (going := leaving(self._view, unit)) is not None:
+            return CheckResult(Outlook.WAITING, f"{unit} waits until {going} has stopped (After=, Before=)")
         pending = self.pending(unit)
         if pending is not None:
-            below = self.verdict(pending, path)
+            below = self.evaluate(pending, path)
             if below.is_circle:
                 return below
-            return Verdict(Prospect.WAITING, f"{unit} comes after {pending}: {below.text}")
+            return CheckResult(Outlook.WAITING, f"{unit} comes after {pending}: {below.text}")
         return None
 
-    def _lasting(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict:
+    def _lasting(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult:
         """Say what becomes of a provider for a unit to which what it has done so far is of no use."""
-        below = self.verdict(unit, path)
-        is_spent = below.prospect is Prospect.WAITING and self._desk.row(unit).is_done
-        return Verdict(Prospect.HOPELESS, below.text) if is_spent and not self.is_rising(unit) else below
+        below = self.evaluate(unit, path)
+        is_spent = below.outlook is Outlook.WAITING and self._view.row(unit).is_done
+        return (
+            CheckResult(Outlook.UNSATISFIABLE, below.text)
+            if is_spent and not self.is_rising(unit)
+            else below
+        )
 
-    def _any_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict | None:
+    def _any_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
         """Say what a unit waits for that needs one of several; nothing when one is up."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         names = spec.requires_any if spec is not None else ()
         if not names or any(self._readiness.serves(name, spec) for name in names):
             return None
         below = [self._lasting(name, path) for name in names]
-        left = [one for one in below if one.prospect is not Prospect.HOPELESS]
+        left = [one for one in below if one.outlook is not Outlook.UNSATISFIABLE]
         if not left:
             reasons = "; ".join(one.text for one in below)
-            return Verdict(Prospect.HOPELESS, f"{unit} requires one of {', '.join(names)}: {reasons}")
+            return CheckResult(
+                Outlook.UNSATISFIABLE, f"{unit} requires one of {', '.join(names)}: {reasons}"
+            )
         hopeful = next((one for one in left if not one.stalled), left[0])
         return hopeful.behind(f"{unit} waits for one of {', '.join(names)}")
 
-    def _company(self, unit: UnitName, path: tuple[UnitName, ...]) -> Verdict | None:
+    def _company(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
         """Say whom a unit that has no place yet waits for to have one."""
-        row = self._desk.row(unit)
+        row = self._view.row(unit)
         for name in row.spec.colocate_with if row.spec is not None and not row.grants else ():
-            partner = self._desk.row(name)
+            partner = self._view.row(name)
             if name in path or not partner.is_wanted or self._readiness.is_up(name):
                 continue
-            below = self.verdict(name, path)
-            if below.prospect is Prospect.WAITING:
-                return Verdict(Prospect.WAITING, f"{unit} goes where {name} goes: {below.text}")
+            below = self.evaluate(name, path)
+            if below.outlook is Outlook.WAITING:
+                return CheckResult(Outlook.WAITING, f"{unit} goes where {name} goes: {below.text}")
         return None
 
-    def _placement(self, unit: UnitName) -> Verdict:
-        row = self._desk.row(unit)
+    def _placement(self, unit: UnitName) -> CheckResult:
+        row = self._view.row(unit)
         nodes = sorted(grant.node for grant in row.grants.values())
         for node in nodes:
-            if delay := delay_on(self._desk.state, row, node):
-                return Verdict(Prospect.WAITING, f"{unit} is held by {node}, {delay}")
+            if delay := delay_on(self._view.state, row, node):
+                return CheckResult(Outlook.WAITING, f"{unit} is held by {node}, {delay}")
         if nodes:
-            return Verdict(Prospect.WAITING, f"{unit} is starting on {', '.join(nodes)}")
+            return CheckResult(Outlook.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:
             return self._unasked(row)
         if row.spec is not None and not row.spec.is_exclusive:
-            return self._everywhere(row, row.spec)
-        refusals, home = self.places.refusals(unit), awaited(self._desk.state, row)
+            return self._per_node(row, row.spec)
+        refusals, home = self.places.refusals(unit), awaited(self._view.state, row)
         if home is not None:
             text = f"waits for {home}, which was shut down; to start it elsewhere: systemctl start {unit}"
-            return Verdict(Prospect.WAITING, f"{unit} {text}")
+            return CheckResult(Outlook.WAITING, f"{unit} {text}")
         if all(refusals.values()):
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
-            return Verdict(Prospect.HOPELESS, f"no node may run {unit} ({reasons})")
-        return Verdict(Prospect.WAITING, f"{unit} is being placed")
+            return CheckResult(Outlook.UNSATISFIABLE, f"no node may run {unit} ({reasons})")
+        return CheckResult(Outlook.WAITING, f"{unit} is being placed")
 
-    def _unasked(self, row: Row) -> Verdict:
+    def _unasked(self, row: Row) -> CheckResult:
         """Say what becomes of a unit without a wish; an instance may have run, and a gate have found it."""
         unit = row.unit
-        if self._desk.is_exclusive(unit) or row.is_seen_alive or self._readiness.under_way(unit):
-            return Verdict(Prospect.WAITING, f"nobody has asked for {unit} yet")
+        if self._view.is_exclusive(unit) or row.is_seen_alive or self._readiness.under_way(unit):
+            return CheckResult(Outlook.WAITING, f"nobody has asked for {unit} yet")
         text = f"{unit} is down, and nobody has asked for it; start it with: systemctl start {unit}"
-        return Verdict(Prospect.WAITING, text, stalled=unit)
+        return CheckResult(Outlook.WAITING, text, stalled=unit)
 
-    def _everywhere(self, row: Row, spec: UnitSpec) -> Verdict:
+    def _per_node(self, row: Row, spec: UnitSpec) -> CheckResult:
         """Say what becomes of a unit that needs no grant, and is up nowhere."""
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
         if not self.places.may_run_on(row.reports, spec):
-            return Verdict(Prospect.WAITING, f"{unit} may run on none of the nodes that are here")
+            return CheckResult(Outlook.WAITING, f"{unit} may run on none of the nodes that are here")
         if self.places.may_come(row, spec):
-            return Verdict(Prospect.WAITING, f"{unit} is starting")
+            return CheckResult(Outlook.WAITING, f"{unit} is starting")
         if not failed:
             text = f"{unit} is {'done' if row.is_done else 'down'}; start it with: systemctl start {unit}"
-            return Verdict(Prospect.WAITING, text, stalled=unit)
-        since = known[1] if known is not None and known[0] == row.revision else self._desk.now
+            return CheckResult(Outlook.WAITING, text, stalled=unit)
+        since = known[1] if known is not None and known[0] == row.revision else self._view.now
         self._failed[unit] = (row.revision, since)
-        prospect = Prospect.HOPELESS if since + FAILURE_USEC <= self._desk.now else Prospect.WAITING
-        return Verdict(prospect, f"{unit} has failed on {failed[0]}; start it with: systemctl start {unit}")
+        outlook = Outlook.UNSATISFIABLE if since + FAILURE_USEC <= self._view.now else Outlook.WAITING
+        return CheckResult(
+            outlook, f"{unit} has failed on {failed[0]}; start it with: systemctl start {unit}"
+        )
 
     def is_stopped_by_a_dependency(self, unit: UnitName) -> bool:
         """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
         return is_bound or unit in self._barriers.paused or self.is_taken_along(unit, is_running=True)
 
     def is_taken_along(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
         """Whether a provider that goes down takes the unit along, or a start that was there at ``since``."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         if spec is None:
             return False
         if self.is_held(unit):
@@ -473,7 +491,7 @@ class Judge:
             return True
         # Of a start that was called off there may be news when the provider is back; a stop asks at once.
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
-        if self._barriers.felling.may_tell(late, since):
+        if self._barriers.mirror_stops.may_tell(late, since):
             return True
-        ending = self._desk.ending  # an earlier agent may have begun this
+        ending = self._view.ending  # an earlier agent may have begun this
         return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Barriers: a provider goes down only after what depends on it (safety rules 5.3 to 5.5).
 
-The provider's side begins when the stop job of its hold asks, and ends with the reply. The dependants' side
-stops any mirror and, by the adopted specs, every dependant with a job of its own, because a masked or
+The provider's side begins when the stop job of its hold asks, and ends with the reply. The dependents' side
+stops any mirror and, by the adopted specs, every dependent with a job of its own, because a masked or
 re-annotated unit has lost its edges; it answers when nothing of them runs. A node that cannot be reached is
-waited for: only the log's word that its dependants are gone counts, never its silence.
+waited for: only the log's word that its dependents are gone counts, never its silence.
 
 What is PartOf= the provider goes down in the same way, unless the provider comes after it: then it is left
 for later. Its stop follows from the log (model.transaction); only a restart has to be passed on from here.
@@ -16,7 +16,7 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.graph import (
     earlier,
     falling,
@@ -26,7 +26,7 @@ from synod.engine.dependencies.graph import (
     is_on_its_way_down,
     may_have,
 )
-from synod.engine.dependencies.mirror_stops import Felling
+from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Extend, Reply
 from synod.engine.protocol.messages import Barrier, BarrierDone
@@ -76,19 +76,19 @@ class _Served:
     jobs: dict[int, None] = field(default_factory=dict)
 
 
-class Barriers:
+class StopBarriers:
     """Both sides of every barrier."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, ledger: LogCore) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, readiness: Readiness, log_core: LogCore) -> None:
+        self._view = view
         self._readiness = readiness
-        self._ledger = ledger
+        self._log_core = log_core
         self._count = 0
         self._own: dict[UnitName, _Own] = {}
         self._served: dict[tuple[NodeName, UnitName], _Served] = {}
         self.paused: dict[UnitName, UnitName] = {}
         """Units that went or go down, and because of whom; they come back with it (safety rule 6.4)."""
-        self.felling: Final = Felling(desk)
+        self.mirror_stops: Final = MirrorStops(view)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
         """Restarts that the restart of another unit asks for, which is named second."""
 
@@ -125,7 +125,7 @@ class Barriers:
     def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:
         """Begin the barrier of a unit of this node, for the hold that asks.
 
-        What the node knows of the hold is not older than the question (requests.ReleaseHold): that it is up
+        What the node knows of the hold is not older than the question (requests.HoldRequest): that it is up
         means, from now on, that it is up again.
         """
         known = self._own.get(unit)
@@ -133,45 +133,45 @@ class Barriers:
             known.client, known.is_answered, known.is_restart = client, False, is_restart
         else:
             self._count += 1
-            later = followers(self._desk, unit)
-            self._own[unit] = _Own(self._count, unit, client, self._desk.now, later, is_restart)
-        grant = self._desk.grant(unit)
+            later = followers(self._view, unit)
+            self._own[unit] = _Own(self._count, unit, client, self._view.now, later, is_restart)
+        grant = self._view.grant(unit)
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if self._readiness.exported(unit):
             self._readiness.publish(unit, epoch, is_up=False, is_stopping=True)
         self._call(self._own[unit])
 
     def is_clear(self, unit: UnitName) -> bool:
-        """Whether a unit may get a stop job: its hold will ask, or its dependants are down already.
+        """Whether a unit may get a stop job: its hold will ask, or its dependents are down already.
 
         There is no hold for a start whose gate was closed again before it was over; and without its
         annotation a unit does not wait for the one that it has.
         """
-        is_forgotten = self._desk.are_units_read and unit not in self._desk.specs
-        if self._desk.seen(hold_of(unit)).is_up and not is_forgotten:
+        is_forgotten = self._view.are_units_read and unit not in self._view.specs
+        if self._view.seen(hold_of(unit)).is_up and not is_forgotten:
             return True
         if unit not in self._own:
             self.raise_(unit, NOBODY)
         return unit not in self._own or self._own[unit].is_answered
 
     def _call(self, own: _Own) -> None:
-        own.repeat_at = Usec(self._desk.now + REPEAT_USEC)
+        own.repeat_at = Usec(self._view.now + REPEAT_USEC)
         missing = self._missing(own)
         for peer in missing:
-            if peer == self._desk.me:
+            if peer == self._view.me:
                 self.serve(peer, _call_of(own))
             else:
-                self._desk.send(peer, _call_of(own))
+                self._view.send(peer, _call_of(own))
         is_waited_for = not own.is_answered and bool(missing) and own.client != NOBODY
-        if is_waited_for and all(map(self._desk.is_near, missing)):
-            self._desk.put(Extend(client=own.client, span=EXTENSION_USEC))
+        if is_waited_for and all(map(self._view.is_near, missing)):
+            self._view.put(Extend(client=own.client, span=EXTENSION_USEC))
         return self._progress(own)
 
     def _missing(self, own: _Own) -> list[NodeName]:
         missing = [node for node in self._audience(own) if node not in own.done]
-        if self._desk.yields(own.unit):
+        if self._view.yields(own.unit):
             # The lease is running out: who cannot be reached cannot be waited for (safety rule 3.2).
-            return list(filter(self._desk.is_near, missing))
+            return list(filter(self._view.is_near, missing))
         return missing
 
     def _audience(self, own: _Own) -> list[NodeName]:
@@ -179,9 +179,9 @@ class Barriers:
 
         The log may be ahead of what this node has heard of it: who has such a unit is asked as well.
         """
-        state, nodes = self._desk.state, dict[NodeName, None]()
-        restarted = earlier(self._desk, own.unit) if own.is_restart else ()
-        for name in (*self._dependants(own.unit), *restarted):
+        state, nodes = self._view.state, dict[NodeName, None]()
+        restarted = earlier(self._view, own.unit) if own.is_restart else ()
+        for name in (*self._dependents(own.unit), *restarted):
             row = state.rows.get(name)
             if row is None:
                 continue
@@ -190,9 +190,9 @@ class Barriers:
             nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(own, node))
             if row.spec is not None and not row.spec.is_exclusive:
                 nodes |= dict.fromkeys(node for node in row.reports if may_have(row, state.nodes[node]))
-        if not self._desk.yields(own.unit):  # what is left of the lease is not spent on mere order
-            nodes |= dict.fromkeys(hosts(self._desk, self._readiness, own.followers))
-        nodes |= {self._desk.me: None}
+        if not self._view.yields(own.unit):  # what is left of the lease is not spent on mere order
+            nodes |= dict.fromkeys(hosts(self._view, self._readiness, own.followers))
+        nodes |= {self._view.me: None}
         return [node for node in nodes if node in state.nodes]
 
     def _may_be_ahead(self, own: _Own, node: NodeName) -> bool:
@@ -201,66 +201,66 @@ class Barriers:
         Who can be reached says so at once. Who cannot is waited for until the log has spoken since: a node
         that is cut off from it notices within the longest time between elections.
         """
-        if self._desk.now < own.begun + self._ledger.timing.election_max:
-            return node in self._desk.connected or self._is_online(node)
-        return node not in self._desk.connected and self._is_online(node) and not self._ledger.quorate
+        if self._view.now < own.begun + self._log_core.timing.election_max:
+            return node in self._view.connected or self._is_online(node)
+        return node not in self._view.connected and self._is_online(node) and not self._log_core.quorate
 
     def _is_online(self, node: NodeName) -> bool:
-        return self._desk.state.nodes[node].state is NodeState.ONLINE
+        return self._view.state.nodes[node].state is NodeState.ONLINE
 
-    def _dependants(self, unit: UnitName) -> list[UnitName]:
+    def _dependents(self, unit: UnitName) -> list[UnitName]:
         """List what has to be down before the unit: what goes with it, or comes after it and stops too."""
-        fallen = falling(self._desk, unit)
+        fallen = falling(self._view, unit)
         later = [
             name
-            for name in self._desk.state.edges.before.get(unit, {})
+            for name in self._view.state.edges.before.get(unit, {})
             if name not in fallen
-            and (self._desk.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
+            and (self._view.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
         ]
         return [*fallen, *later]
 
     def _is_restarted_by(self, unit: UnitName, name: UnitName) -> bool:
         """Whether one unit restarts because of another one, as the node of either knows."""
-        is_head = self.is_for_a_restart(name) and unit in earlier(self._desk, name)
+        is_head = self.is_for_a_restart(name) and unit in earlier(self._view, name)
         return is_head or (unit, name) in self._restarts.values()
 
     def announced(self, peer: NodeName) -> None:
         """Ask a peer again that can answer from now on."""
         for own in self._own.values():
             if not own.is_answered and peer in self._missing(own):
-                self._desk.send(peer, _call_of(own))
+                self._view.send(peer, _call_of(own))
 
     def hear_done(self, peer: NodeName, message: BarrierDone) -> None:
-        """Take a dependants' side's answer."""
+        """Take a dependents' side's answer."""
         own = self._own.get(message.unit)
         if own is not None and own.barrier == message.barrier:
             own.done[peer] = None
             self._progress(own)
 
     def _progress(self, own: _Own) -> None:
-        # Whether other instances carry the dependants is decided where those run: there the barriers of two
+        # Whether other instances carry the dependents is decided where those run: there the barriers of two
         # instances that stop at once come one after the other.
         own.missing = [] if own.is_answered else self._missing(own)
         if own.is_answered or own.missing:
             return
         if self._left(own.unit):
             # What carried them is gone since this node answered, and mirrors rest while a barrier is raised.
-            own.done.pop(self._desk.me, None)
+            own.done.pop(self._view.me, None)
             self._call(own)
         else:
             own.is_answered = True
             if own.client == NOBODY:
-                self._desk.touch([own.unit])
+                self._view.touch([own.unit])
                 self.unit_seen()
             else:
-                self._desk.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
+                self._view.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
 
     def unanswered(self, client: int) -> UnitName | None:
         """Name the unit whose hold hung up before its barrier was done, and let it go."""
         for unit, own in self._own.items():
             if own.client == client and not own.is_answered:
                 own.is_answered = True
-                self._desk.touch([unit])
+                self._view.touch([unit])
                 return unit
         return None
 
@@ -269,15 +269,15 @@ class Barriers:
         own = self._own.get(unit)
         if own is not None and own.is_answered:
             del self._own[unit]
-            self._desk.touch([unit])
+            self._view.touch([unit])
 
     def tick(self) -> None:
         """Repeat what is unanswered: messages are lost with streams."""
         for own in list(self._own.values()):
-            if not own.is_answered and own.repeat_at <= self._desk.now:
+            if not own.is_answered and own.repeat_at <= self._view.now:
                 self._call(own)
 
-    # The dependants' side
+    # The dependents' side
 
     def serve(self, peer: NodeName, message: Barrier) -> None:
         """Stop what depends on a peer's provider."""
@@ -286,47 +286,49 @@ class Barriers:
         if known is not None and known.barrier == message.barrier:
             return self._serve_further(known)  # what ran on after a stop job may be due for the next one
         self._readiness.retract(peer, message.unit)
-        desk, later = self._desk, followers(self._desk, message.unit)
+        view, later = self._view, followers(self._view, message.unit)
         served = self._served[key] = _Served(
-            peer, self._boot(peer), message.barrier, message.unit, desk.now, later, message.is_restart
+            peer, self._boot(peer), message.barrier, message.unit, view.now, later, message.is_restart
         )
-        fallen, is_back_soon = falling(desk, message.unit), desk.row(message.unit).is_wanted
-        is_spared = (message.is_restart or is_back_soon) and self.felling.would_cancel(message.unit, fallen)
+        fallen, is_back_soon = falling(view, message.unit), view.row(message.unit).is_wanted
+        is_spared = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
+            message.unit, fallen
+        )
         # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
-        for target in map(desk.seen, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))):
+        for target in map(view.seen, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))):
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
-                served.jobs[self.felling.stop(message.unit, target.unit)] = None
+                served.jobs[self.mirror_stops.stop(message.unit, target.unit)] = None
         for name in fallen:
-            if self.felling.is_shut_out(name):
+            if self.mirror_stops.is_shut_out(name):
                 continue
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
                 continue
-            is_seen = not desk.seen(name).is_gone or desk.is_being_started(name)
-            (self.paused if is_seen else self.felling.unseen)[name] = message.unit
+            is_seen = not view.seen(name).is_gone or view.is_being_started(name)
+            (self.paused if is_seen else self.mirror_stops.unseen)[name] = message.unit
             if self._may_stop(name):
-                served.jobs[desk.stop(name)] = None
-        desk.touch([message.unit])
+                served.jobs[view.stop(name)] = None
+        view.touch([message.unit])
         return self._serve_further(served)
 
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
-        self.felling.job_done(job)
+        self.mirror_stops.job_done(job)
         if job in self._restarts:
-            self._desk.touch(self._restarts.pop(job)[:1])
+            self._view.touch(self._restarts.pop(job)[:1])
         for served in list(self._served.values()):
             if job in served.jobs:
                 del served.jobs[job]
                 self._serve_further(served)
 
     def unit_seen(self) -> None:
-        """Look again whether the dependants are gone, or can stay."""
+        """Look again whether the dependents are gone, or can stay."""
         for served in list(self._served.values()):
             self._serve_further(served)
 
     def _serve_further(self, served: _Served) -> None:
-        desk = self._desk
+        view = self._view
         if served.jobs or self._served.get((served.peer, served.unit)) is not served:
             return  # the end of one barrier may have ended the next of a caller's list
         left = self._left(served.unit)
@@ -338,72 +340,72 @@ class Barriers:
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_earlier(served.unit)
         del self._served[(served.peer, served.unit)]
-        desk.touch([served.unit, *self._dependants(served.unit)])
-        if served.peer == desk.me:
-            self.hear_done(desk.me, BarrierDone(barrier=served.barrier, unit=served.unit))
+        view.touch([served.unit, *self._dependents(served.unit)])
+        if served.peer == view.me:
+            self.hear_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
-            desk.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
+            view.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
 
     def _awaits_followers(self, served: _Served) -> bool:
-        going = (name for name in served.followers if is_on_its_way_down(self._desk, name, served.begun))
+        going = (name for name in served.followers if is_on_its_way_down(self._view, name, served.begun))
         return any(not self._is_carried(name, served.unit) for name in going)
 
     def _is_carried(self, unit: UnitName, provider: UnitName) -> bool:
-        return is_carried(self._desk, self._readiness, unit, provider)
+        return is_carried(self._view, self._readiness, unit, provider)
 
     def _left(self, provider: UnitName) -> list[UnitName]:
         """List what has yet to go down here before a provider may."""
-        there = (name for name in self._dependants(provider) if self._is_in_the_way(provider, name))
+        there = (name for name in self._dependents(provider) if self._is_in_the_way(provider, name))
         return [name for name in there if not self._is_carried(name, provider)]
 
     def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
-        """Whether something of a dependant runs that has to be down first.
+        """Whether something of a dependent runs that has to be down first.
 
         One that is being started waits at its closed gate. One that only comes after the provider matters
         while it is on its way down itself.
         """
-        seen = self._desk.seen(unit)
+        seen = self._view.seen(unit)
         if seen.is_down and not seen.is_populated and seen.job in ("", "start"):
             return False
-        if unit in falling(self._desk, provider):
-            is_later = unit in self._desk.state.edges.before.get(provider, {})
+        if unit in falling(self._view, provider):
+            is_later = unit in self._view.state.edges.before.get(provider, {})
             return is_later or not self._is_leading(unit, provider)
-        return seen.job == "stop" or seen.active == "deactivating" or self._desk.grant(unit) is not None
+        return seen.job == "stop" or seen.active == "deactivating" or self._view.grant(unit) is not None
 
     def _stop_again(self, served: _Served, units: list[UnitName]) -> None:
-        """Repeat the stop of dependants whose stop job failed, or was cancelled by somebody's start job."""
-        fallen = falling(self._desk, served.unit)
+        """Repeat the stop of dependents whose stop job failed, or was cancelled by somebody's start job."""
+        fallen = falling(self._view, served.unit)
         for name in units:
-            seen = self._desk.seen(name)
+            seen = self._view.seen(name)
             is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
             own = self._own[name] if self._is_leading(name, served.unit) else None
             has_job = own is not None and own.client != NOBODY and bool(seen.job or not own.is_answered)
-            is_ours = name in fallen or self._desk.is_stopping  # then the keeper makes no jobs
-            is_due = is_ours and not is_stopping and not has_job and name not in self._desk.defiant
+            is_ours = name in fallen or self._view.is_stopping  # then the keeper makes no jobs
+            is_due = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
             if is_due and not seen.is_unclear and self._may_stop(name):
                 self.paused[name] = served.unit
-                served.jobs[self._desk.stop(name)] = None
+                served.jobs[self._view.stop(name)] = None
 
     def _may_stop(self, unit: UnitName) -> bool:
-        """Whether what depends on a dependant is asked: what ran on after a stop has no hold that would."""
-        return not self._desk.seen(unit).is_up or self.is_clear(unit)
+        """Whether what depends on a dependent is asked: what ran on after a stop has no hold that would."""
+        return not self._view.seen(unit).is_up or self.is_clear(unit)
 
     def _is_leading(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit goes down already, by a job of its own, and the provider goes with it."""
-        edges = self._desk.state.edges
+        edges = self._view.state.edges
         return self.is_raised(unit) and any(
             provider in index.get(unit, {}) for index in (edges.stopped_with, edges.needed_by)
         )
 
     def _restart_earlier(self, unit: UnitName) -> None:
         """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
-        for name in earlier(self._desk, unit):
+        for name in earlier(self._view, unit):
             # In the place of a stop job a restart would not wait for the hold, and its barrier.
-            if self._desk.seen(name).is_up and not self._desk.is_being_stopped(name):
-                self._restarts[self._desk.run("restart", name)] = (name, unit)
+            if self._view.seen(name).is_up and not self._view.is_being_stopped(name):
+                self._restarts[self._view.run("restart", name)] = (name, unit)
                 # Told before the answer to the barrier: the provider waits for it from now on.
                 if self._readiness.exported(name):
-                    grant = self._desk.grant(name)
+                    grant = self._view.grant(name)
                     epoch = grant.epoch if grant is not None else EPOCH_NONE
                     self._readiness.publish(name, epoch, is_up=False, is_stopping=True)
 
@@ -415,16 +417,16 @@ class Barriers:
 
     def recheck(self) -> None:
         """Look again at what is unanswered: the log may say that no answer comes, or that nobody waits."""
-        heard = {self._desk.me, *self._desk.connected}  # these will answer; and hundreds may wait for them
+        heard = {self._view.me, *self._view.connected}  # these will answer; and hundreds may wait for them
         for own in [own for own in self._own.values() if own.missing and heard.isdisjoint(own.missing)]:
             self._progress(own)
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
-                self._desk.touch([served.unit, *self._dependants(served.unit)])
+                self._view.touch([served.unit, *self._dependents(served.unit)])
 
     def _boot(self, node: NodeName) -> str:
-        row = self._desk.state.nodes.get(node)
+        row = self._view.state.nodes.get(node)
         return row.boot if row is not None else ""
 
 

@@ -12,7 +12,7 @@ from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import NO_UNIT, Desk
+from synod.engine.context.view import NO_UNIT, NodeView
 from synod.engine.protocol.effects import Fence
 from synod.engine.protocol.messages import FenceDone, FenceOrder
 from synod.model.commands import Alarm, Fenced, NodeState, Proof
@@ -27,7 +27,7 @@ PRIORITY_ERROR: Final = 3
 PRIORITY_NOTICE: Final = 5
 
 
-def cure(name: NodeName) -> str:
+def hint(name: NodeName) -> str:
     """Say what an administrator can do about a node that nobody can fence."""
     return (
         "Its units stay down until it is back, or until you confirm that it has no power: "
@@ -51,8 +51,8 @@ class _Case:
 class Fencing:
     """Both sides of every fence order."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
         self._proposals = proposals
         self._cases: dict[NodeName, _Case] = {}
         self._taken: dict[int, tuple[NodeName, FenceOrder]] = {}
@@ -74,45 +74,45 @@ class Fencing:
 
         While the cluster is paused nobody is fenced: somebody may be at the cables.
         """
-        if self._desk.state.is_paused:
+        if self._view.state.is_paused:
             self._cases.pop(name, None)
             return
         if name in self._telling:
             return
-        desk, case = self._desk, self._cases.setdefault(name, _Case())
+        view, case = self._view, self._cases.setdefault(name, _Case())
         if case.fencer is not None:
-            is_near = case.fencer == desk.me or case.fencer in desk.connected
-            if is_near and case.until is not None and case.until > desk.now:
+            is_near = case.fencer == view.me or case.fencer in view.connected
+            if is_near and case.until is not None and case.until > view.now:
                 return
             self._failed(name, case, "no answer" if is_near else f"'{case.fencer}' is gone")
-        if case.until is not None and case.until > desk.now:
+        if case.until is not None and case.until > view.now:
             return
-        fencers = _fencers(desk.state, name)
-        near = [node for node in fencers if node == desk.me or node in desk.connected]
+        fencers = _fencers(view.state, name)
+        near = [node for node in fencers if node == view.me or node in view.connected]
         left = [node for node in near if node not in case.tried]
         if left:
-            self._send(name, row, case, desk.me if desk.me in left else left[0])
+            self._send(name, row, case, view.me if view.me in left else left[0])
         elif case.tried:
             case.tried.clear()
-            case.until = Usec(desk.now + RETRY_USEC)
-        elif not row.has_fuse:
+            case.until = Usec(view.now + RETRY_USEC)
+        elif not row.has_watchdog:
             lack = "no node that is here has a device for it" if fencers else "it has no fence device"
             self._alarm(name, case, f"{lack}, and no fuse")
 
     def _send(self, name: NodeName, row: NodeRow, case: _Case, fencer: NodeName) -> None:
         self._count += 1
         case.order, case.fencer = self._count, fencer
-        case.until = Usec(self._desk.now + ANSWER_USEC)
+        case.until = Usec(self._view.now + ANSWER_USEC)
         case.tried[fencer] = None
         order = FenceOrder(order=case.order, target=name, boot=row.boot)
-        if fencer == self._desk.me:
+        if fencer == self._view.me:
             self.take(fencer, order)
         else:
-            self._desk.send(fencer, order)
+            self._view.send(fencer, order)
 
     def _failed(self, name: NodeName, case: _Case, text: str) -> None:
         case.fencer = case.until = None
-        self._desk.report(
+        self._view.report(
             MessageId.FENCING_FAILED, PRIORITY_ERROR, f"Fencing '{name}' failed, retrying: {text}."
         )
         self._alarm(name, case, text)
@@ -122,13 +122,13 @@ class Fencing:
         if case.told == text:
             return
         case.told = text
-        told = f"'{name}' cannot be fenced: {text}. {cure(name)}"
-        self._desk.report(MessageId.FENCING_FAILED, PRIORITY_ERROR, told)
+        told = f"'{name}' cannot be fenced: {text}. {hint(name)}"
+        self._view.report(MessageId.FENCING_FAILED, PRIORITY_ERROR, told)
         self._proposals.put(Alarm(node=name, unit=NO_UNIT, text=told), lambda _: None)
 
     def hear_done(self, message: FenceDone) -> None:
         """Take a device's answer."""
-        row = self._desk.state.nodes.get(message.target)
+        row = self._view.state.nodes.get(message.target)
         case = self._cases.get(message.target)
         if message.is_confirmed and row is not None and row.boot == message.boot:
             text = f"a fence device confirmed it ({message.text})"
@@ -145,9 +145,9 @@ class Fencing:
         if name in self._telling:
             return
         self._telling[name] = None
-        self._desk.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' runs nothing any more: {text}.")
+        self._view.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' runs nothing any more: {text}.")
         fenced = Fenced(
-            node=name, boot=row.boot, proof=proof, by=self._desk.me, text=text, since=row.since
+            node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since
         )
         self._proposals.put(fenced, lambda _: self._telling.pop(name, None))
 
@@ -171,13 +171,13 @@ class Fencing:
 
     def take(self, peer: NodeName, order: FenceOrder) -> None:
         """Fence a node for the leader, if it is still the incarnation that was meant."""
-        row = self._desk.state.nodes.get(order.target)
-        if row is None or row.boot != order.boot or order.target in self._desk.connected:
+        row = self._view.state.nodes.get(order.target)
+        if row is None or row.boot != order.boot or order.target in self._view.connected:
             self._answer(peer, order, is_confirmed=False, text="it is back")
             return
         self._count += 1
         self._taken[self._count] = (peer, order)
-        self._desk.put(Fence(order=self._count, target=order.target))
+        self._view.put(Fence(order=self._count, target=order.target))
 
     def reported(self, number: int, *, is_confirmed: bool, text: str) -> None:
         """Pass on what the device answered."""
@@ -189,10 +189,10 @@ class Fencing:
         done = FenceDone(
             order=order.order, target=order.target, boot=order.boot, is_confirmed=is_confirmed, text=text
         )
-        if peer == self._desk.me:
+        if peer == self._view.me:
             self.hear_done(done)
         else:
-            self._desk.send(peer, done)
+            self._view.send(peer, done)
 
 
 def _fencers(state: ClusterState, target: NodeName) -> list[NodeName]:

@@ -22,7 +22,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec, sooner
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import LeaseReply, LeaseRequest
 from synod.model.commands import NodeState
 from synod.model.rows import LEASE_USEC, NodeRow
@@ -78,8 +78,8 @@ class LeaseTiming:
 class Lease:
     """This node's lease, and while it leads, those that it has answered for."""
 
-    def __init__(self, desk: Desk, timing: LeaseTiming, confirm: Callable[[int], None]) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, timing: LeaseTiming, confirm: Callable[[int], None]) -> None:
+        self._view = view
         self._confirm = confirm
         self.usual: Final = timing
         self._asked_for: Final = replace(timing, lease=timing.asked)
@@ -105,22 +105,22 @@ class Lease:
     @property
     def timing(self) -> LeaseTiming:
         """That of this node: what it asks for, as far as the log has that of this incarnation."""
-        row = self._desk.state.nodes.get(self._desk.me)
-        if row is None or row.boot != self._desk.boot:
+        row = self._view.state.nodes.get(self._view.me)
+        if row is None or row.boot != self._view.boot:
             return self.usual
         return self._asked_for if self._asked_for.lease <= row.lease_usec else self.usual.of(row)
 
     @property
     def fused(self) -> Usec | None:
         """How long this node's lease is, if a fuse ends with it whenever exclusive units run here."""
-        row = self._desk.state.nodes.get(self._desk.me)
-        return self.timing.lease if row is not None and row.has_fuse else None
+        row = self._view.state.nodes.get(self._view.me)
+        return self.timing.lease if row is not None and row.has_watchdog else None
 
     @property
     def deadline(self) -> Usec | None:
         """When to renew, or when the lease passes one of its marks."""
         since = self._base if self._base is not None else self._begun_at
-        if since is not None and (stop := since + self.timing.stop_at) > self._desk.now:
+        if since is not None and (stop := since + self.timing.stop_at) > self._view.now:
             return sooner(self._renew_at, Usec(stop))
         return self._renew_at
 
@@ -132,7 +132,7 @@ class Lease:
     @property
     def age(self) -> Usec | None:
         """How long ago the last confirmed request was sent; None: there never was one."""
-        return self.age_at(self._desk.now)
+        return self.age_at(self._view.now)
 
     def age_at(self, moment: Usec) -> Usec | None:
         """Return the age at some later moment, without a renewal."""
@@ -141,13 +141,13 @@ class Lease:
     @property
     def is_fresh(self) -> bool:
         """Whether exclusive units may start and go on."""
-        return self._base is not None and self._desk.now - self._base < self.timing.stop_at
+        return self._base is not None and self._view.now - self._base < self.timing.stop_at
 
     @property
     def is_running_out(self) -> bool:
         """Whether exclusive units have to stop; a new agent gets the same time for its first answer."""
         since = self._base if self._base is not None else self._begun_at
-        return since is not None and self._desk.now - since >= self.timing.stop_at
+        return since is not None and self._view.now - since >= self.timing.stop_at
 
     @property
     def fed_until(self) -> Usec:
@@ -163,12 +163,12 @@ class Lease:
     def begin(self) -> None:
         """Renew from now on: the node is a member."""
         if self._begun_at is None:
-            self._begun_at = self._renew_at = self._desk.now
+            self._begun_at = self._renew_at = self._view.now
 
     def hurry(self) -> None:
         """Renew at once."""
         if self._renew_at is not None:
-            self._renew_at, self._is_hurried = self._desk.now, True
+            self._renew_at, self._is_hurried = self._view.now, True
 
     def forgo(self) -> None:
         """Renew no more: this node cannot learn what is decided (safety rule 3.6), or is to be reset."""
@@ -188,23 +188,23 @@ class Lease:
 
     def tick(self) -> None:
         """Ask for a renewal when it is time."""
-        if self._renew_at is not None and self._renew_at <= self._desk.now:
+        if self._renew_at is not None and self._renew_at <= self._view.now:
             # A leader sets the pace; its confirmation takes the place of the heartbeat that is about due.
             lead = AHEAD_USEC if self._counted_from is not None else 0
-            self._renew_at = Usec(self._desk.now + self.usual.renew - lead)
+            self._renew_at = Usec(self._view.now + self.usual.renew - lead)
             self._ask()
             self._is_hurried = False
 
     def _ask(self) -> None:
         self._nonce += 1
-        self._sent[self._nonce] = self._desk.now
+        self._sent[self._nonce] = self._view.now
         while len(self._sent) > OPEN_MAX:
             del self._sent[next(iter(self._sent))]
         if self._counted_from is not None:
-            self.hear_request(self._desk.me, LeaseRequest(nonce=self._nonce))
+            self.hear_request(self._view.me, LeaseRequest(nonce=self._nonce))
             self._ask_for_confirmation()  # for those who have waited, also if this node gets no answer
         elif self.leader is not None:
-            self._desk.send(self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_hurried))
+            self._view.send(self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_hurried))
 
     def hear_reply(self, message: LeaseReply) -> bool:
         """Take an answer; return whether it renewed the lease."""
@@ -215,18 +215,18 @@ class Lease:
             return False
         self._base = sent
         if message.again_usec > 0:
-            self._renew_at = sooner(self._renew_at, Usec(self._desk.now + message.again_usec))
+            self._renew_at = sooner(self._renew_at, Usec(self._view.now + message.again_usec))
         return True
 
     # The leases of the others, while this node leads
 
     def hear_request(self, peer: NodeName, message: LeaseRequest) -> None:
         """Answer a node once it is sure that this one still leads; a lost or fenced one gets no answer."""
-        row = self._desk.state.nodes.get(peer)
+        row = self._view.state.nodes.get(peer)
         if self._counted_from is None or row is None or row.state in (NodeState.LOST, NodeState.FENCED):
             return
         self._asking.append((peer, message.nonce))
-        is_soon = self._renew_at is not None and self._renew_at <= self._desk.now + 2 * AHEAD_USEC
+        is_soon = self._renew_at is not None and self._renew_at <= self._view.now + 2 * AHEAD_USEC
         if not (message.can_wait and is_soon):
             self._ask_for_confirmation()
 
@@ -238,12 +238,12 @@ class Lease:
     def registered(self, node: NodeName) -> None:
         """Give a node that came on line the time for its first request."""
         if self._counted_from is not None:
-            self._answered[node] = self._desk.now
+            self._answered[node] = self._view.now
 
     def _ask_for_confirmation(self) -> None:
         if self._asking and not self._confirming:
             self._confirming, self._asking = self._asking, []
-            self._token, self._confirming_since = self._token + 1, self._desk.now
+            self._token, self._confirming_since = self._token + 1, self._view.now
             self._confirm(self._token)
 
     def confirmed(self, token: int, *, is_leading: bool) -> list[int]:
@@ -253,27 +253,27 @@ class Lease:
         waiting, self._confirming = self._confirming, []
         self.led_at = self._confirming_since if is_leading else self.led_at
         own: list[int] = []
-        again = max(self._renew_at - AHEAD_USEC - self._desk.now, 0) if self._renew_at is not None else 0
+        again = max(self._renew_at - AHEAD_USEC - self._view.now, 0) if self._renew_at is not None else 0
         for peer, nonce in waiting if is_leading else []:
-            row = self._desk.state.nodes.get(peer)
+            row = self._view.state.nodes.get(peer)
             if row is None or row.state in (NodeState.LOST, NodeState.FENCED):
                 continue
-            self._answered[peer] = self._desk.now
-            if peer == self._desk.me:
+            self._answered[peer] = self._view.now
+            if peer == self._view.me:
                 own.append(nonce)
             else:
-                self._desk.send(peer, LeaseReply(nonce=nonce, again_usec=again))
+                self._view.send(peer, LeaseReply(nonce=nonce, again_usec=again))
         self._ask_for_confirmation()
         return own
 
     def is_over(self, node: NodeName) -> bool:
         """Whether a node's lease has certainly run out, and with it its fuse."""
         end = self.ends_at(node)
-        return end is not None and end <= self._desk.now
+        return end is not None and end <= self._view.now
 
     def ends_at(self, node: NodeName) -> Usec | None:
         """Say when a node's lease has certainly run out; None while this node does not lead."""
         if self._counted_from is None:
             return None
-        takeover = self.usual.of(self._desk.state.nodes.get(node)).takeover
+        takeover = self.usual.of(self._view.state.nodes.get(node)).takeover
         return Usec(self._answered.get(node, self._counted_from) + takeover)

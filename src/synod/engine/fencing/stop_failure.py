@@ -14,25 +14,25 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
 from synod.model.commands import Alarm
 from synod.model.unit_state import LocalUnit
 
-PATIENCE_USEC: Final = Usec(5 * USEC_PER_SEC)
+TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """From a stop that has failed to the next one; and for what is left of a unit to go."""
 PRIORITY_ERROR: Final = 3
 
 
-class Resets:
+class StopFailures:
     """Looks after this node's units that should be gone."""
 
     def __init__(
-        self, desk: Desk, lease: Lease, proposals: Proposals, voters: Callable[[], tuple[NodeName, ...]]
+        self, view: NodeView, lease: Lease, proposals: Proposals, voters: Callable[[], tuple[NodeName, ...]]
     ) -> None:
-        self._desk = desk
+        self._view = view
         self._lease = lease
         self._proposals = proposals
         self._voters = voters
@@ -51,30 +51,30 @@ class Resets:
 
     def job_done(self, job: int, result: str, seen: LocalUnit) -> None:
         """Note whether a unit runs on after a stop job, such as a mount that is in use."""
-        has_failed = result in ("failed", "timeout") and self._desk.is_stop(job)
+        has_failed = result in ("failed", "timeout") and self._view.is_stop(job)
         if has_failed and seen.is_up:
             self.resists(seen.unit)
 
     def resists(self, unit: UnitName) -> None:
         """Note that a unit runs on after a stop job; several parts may have asked for the same one."""
-        if unit in self._desk.defiant:
+        if unit in self._view.stop_failed:
             return
-        self._desk.defiant[unit] = None
-        self._due[unit] = Usec(self._desk.now + PATIENCE_USEC)
+        self._view.stop_failed[unit] = None
+        self._due[unit] = Usec(self._view.now + TIMEOUT_USEC)
         self._refusals[unit] = self._refusals.get(unit, 0) + 1
         if self._refusals[unit] > 1:
-            self._judge(unit, "it runs on after a stop job")
+            self._start_check(unit, "it runs on after a stop job")
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Note whether something is left of a unit that has ended."""
-        seen = self._desk.seen(unit)
-        if seen.is_down and seen.is_populated and self._desk.grant(unit) is not None:
-            self._due.setdefault(unit, Usec(self._desk.now + PATIENCE_USEC))
+        seen = self._view.seen(unit)
+        if seen.is_down and seen.is_populated and self._view.grant(unit) is not None:
+            self._due.setdefault(unit, Usec(self._view.now + TIMEOUT_USEC))
         elif seen.is_down:
             self._forget(unit)
 
     def _forget(self, unit: UnitName) -> None:
-        for known in (self._due, self._refusals, self._told, self._desk.defiant):
+        for known in (self._due, self._refusals, self._told, self._view.stop_failed):
             known.pop(unit, None)
         self._doom(unit, is_due=False)
 
@@ -85,24 +85,24 @@ class Resets:
         else:
             self._costly.pop(unit, None)
         if not self._lease.is_void:
-            self._desk.is_doomed = bool(self._costly)
+            self._view.is_self_fencing = bool(self._costly)
 
     def tick(self) -> None:
         """Draw the conclusions that are due, and let stops be tried again."""
-        desk = self._desk
-        for unit in [unit for unit, due in self._due.items() if due <= desk.now]:
-            self._due[unit] = Usec(desk.now + PATIENCE_USEC)
-            if desk.seen(unit).is_down:
-                self._judge(unit, "processes are left of it")
-            elif unit in desk.defiant:
-                del desk.defiant[unit]
-                desk.touch([unit])
-            elif desk.seen(unit).is_up and not desk.is_being_stopped(unit):
+        view = self._view
+        for unit in [unit for unit, due in self._due.items() if due <= view.now]:
+            self._due[unit] = Usec(view.now + TIMEOUT_USEC)
+            if view.seen(unit).is_down:
+                self._start_check(unit, "processes are left of it")
+            elif unit in view.stop_failed:
+                del view.stop_failed[unit]
+                view.touch([unit])
+            elif view.seen(unit).is_up and not view.is_being_stopped(unit):
                 self._forget(unit)  # nobody wants it to stop any more
 
-    def _judge(self, unit: UnitName, what: str) -> None:
-        desk, row = self._desk, self._desk.row(unit)
-        if desk.is_stopping or row.spec is None:
+    def _start_check(self, unit: UnitName, what: str) -> None:
+        view, row = self._view, self._view.row(unit)
+        if view.is_stopping or row.spec is None:
             return
         is_costly = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
         self._doom(unit, is_due=is_costly and self._are_others_enough)
@@ -114,17 +114,17 @@ class Resets:
             then = "it is not started elsewhere before that is over"
         else:
             then = "what stops after it waits"
-        text = f"'{unit}' cannot be stopped on {desk.me}: {what}; {then}."
+        text = f"'{unit}' cannot be stopped on {view.me}: {what}; {then}."
         if self._told.get(unit) != text:
             self._told[unit] = text
-            desk.report(MessageId.STOP_FAILED, PRIORITY_ERROR, text, unit)
-            self._proposals.put(Alarm(node=desk.me, unit=unit, text=text), lambda _: None)
+            view.report(MessageId.STOP_FAILED, PRIORITY_ERROR, text, unit)
+            self._proposals.put(Alarm(node=view.me, unit=unit, text=text), lambda _: None)
 
     @property
     def _are_others_enough(self) -> bool:
         """Whether decisions go on without this node; of two voters the other one needs a device for it."""
-        desk, voters = self._desk, self._voters()
-        others = [name for name in voters if name != desk.me and name in desk.connected]
-        if len(voters) == PAIR and desk.me in voters:
-            return any(desk.me in desk.state.nodes[name].fences for name in others)
+        view, voters = self._view, self._voters()
+        others = [name for name in voters if name != view.me and name in view.connected]
+        if len(voters) == PAIR and view.me in voters:
+            return any(view.me in view.state.nodes[name].fences for name in others)
         return not voters or len(others) >= majority(len(voters))

@@ -22,8 +22,8 @@ from synod.engine.fencing.two_node import HOLD_BACK_USEC
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import RoleWish
-from synod.model.recovery import refuges
+from synod.model.commands import RequestedRole
+from synod.model.recovery import eligible_nodes
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
 
@@ -59,12 +59,13 @@ def bounds(
     vacancy: Usec = NONE,
 ) -> list[Bound]:
     """Reckon for every exclusive unit, by name; ``vacancy`` as in LogCore."""
-    office = _office(state, timing, voters)
+    leadership = _leadership(state, timing, voters)
     ties = {name: HOLD_BACK_USEC if len(voters) == PAIR and name in voters else NONE for name in state.nodes}
     rest = vacancy + COMMIT_USEC
     proofs = {name: Usec(_proof(state, name, lease) + ties[name] + rest) for name in state.nodes}
     proofs_of_leader = {
-        name: Usec(_proof(state, name, lease, office=office) + ties[name] + rest) for name in state.nodes
+        name: Usec(_proof(state, name, lease, leadership=leadership) + ties[name] + rest)
+        for name in state.nodes
     }
     found = []
     for unit, row in sorted(state.rows.items()):
@@ -77,7 +78,7 @@ def bounds(
         if row.lacks:
             found.append(_never(unit, f"it needs {lack(row, state.tickets)}"))
             continue
-        homes = refuges(row, state.nodes, state.specs)
+        homes = eligible_nodes(row, state.nodes, state.specs)
         if len(homes) < 2:
             found.append(_never(unit, "no other node may run it"))
             continue
@@ -86,11 +87,11 @@ def bounds(
         worst = proofs[slowest]
         if stuck:
             text = f"without {', '.join(stuck)} no majority of voters is left: add a node, or a witness"
-            is_hopeless = len(stuck) == len(homes)
+            is_unsatisfiable = len(stuck) == len(homes)
             found.append(
                 Bound(
                     unit=unit,
-                    worst=None if is_hopeless else worst,
+                    worst=None if is_unsatisfiable else worst,
                     worst_of_leader=None,
                     slowest=slowest,
                     why_never=text,
@@ -106,28 +107,28 @@ def _never(unit: UnitName, text: str) -> Bound:
     return Bound(unit=unit, worst=None, worst_of_leader=None, slowest=None, why_never=text)
 
 
-def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, office: Usec = NONE) -> Usec:
+def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadership: Usec = NONE) -> Usec:
     """Say how long the proof takes at most that a node is gone: each of its devices may be waited for.
 
     A node that is only deaf speaks until the silence has ended its streams, and is missed as much later.
     Until then the leader may give way to a voter that has not missed it yet, and that one counts its lease
-    anew. ``office`` is the time of an election that has to come first.
+    anew. ``leadership`` is the time of an election that has to come first.
     """
     devices = sum(1 for row in state.nodes.values() if node in row.fences)
     missed = 2 * _hearing(state)
-    if devices and not state.nodes[node].has_fuse:
-        return Usec(max(office, missed) + SILENT_USEC + devices * ANSWER_USEC)
-    return max(office, Usec(missed + lease.of(state.nodes[node]).takeover))
+    if devices and not state.nodes[node].has_watchdog:
+        return Usec(max(leadership, missed) + SILENT_USEC + devices * ANSWER_USEC)
+    return max(leadership, Usec(missed + lease.of(state.nodes[node]).takeover))
 
 
 def _hearing(state: ClusterState) -> Usec:
     return BRISK_HEARING_USEC if any(row.fences for row in state.nodes.values()) else HEARING_USEC
 
 
-def _office(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...]) -> Usec:
+def _leadership(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...]) -> Usec:
     """Say how long it takes at most until another node leads that may go on leading."""
     latest = timing.election_max
-    if any(state.nodes[name].role is RoleWish.WITNESS for name in voters if name in state.nodes):
+    if any(state.nodes[name].role is RequestedRole.WITNESS for name in voters if name in state.nodes):
         latest = Usec(2 * timing.election_max - timing.election_min)  # it lets the others begin
     election = max(_hearing(state) + timing.stream_loss_max, latest)
     return Usec(election + (ELECTIONS - 1) * latest)

@@ -17,8 +17,8 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.view import Desk
-from synod.engine.fencing.failure_detector import Vigil
+from synod.engine.context.view import NodeView
+from synod.engine.fencing.failure_detector import FailureDetector
 from synod.engine.fencing.fence import Fencing
 from synod.log.protocol.interface import LogCore
 from synod.model.commands import NodeState
@@ -34,15 +34,15 @@ class TieBreak:
 
     def __init__(
         self,
-        desk: Desk,
-        ledger: LogCore,
-        vigil: Vigil,
+        view: NodeView,
+        log_core: LogCore,
+        failure_detector: FailureDetector,
         fencing: Fencing,
         peer_off: Callable[[NodeName], None],
     ) -> None:
-        self._desk = desk
-        self._ledger = ledger
-        self._vigil = vigil
+        self._view = view
+        self._log_core = log_core
+        self._failure_detector = failure_detector
         self._fencing = fencing
         self._peer_off = peer_off
         self._told: NodeName | None = None
@@ -51,8 +51,8 @@ class TieBreak:
     @property
     def partner(self) -> NodeName | None:
         """The voter that this node could succeed, if it were proved to be off, and that it does not hear."""
-        partner = self._ledger.partner
-        return None if partner is None or partner in self._desk.connected else partner
+        partner = self._log_core.partner
+        return None if partner is None or partner in self._view.connected else partner
 
     @property
     def deadline(self) -> Usec | None:
@@ -60,31 +60,31 @@ class TieBreak:
         partner = self.partner
         if partner is None:
             return None
-        marks = [*self._vigil.marks(partner), *self._fencing.deadline]
-        marks.append(Usec(self._vigil.lost_at(partner) + HOLD_BACK_USEC))
-        return min((mark for mark in marks if mark > self._desk.now), default=None)
+        marks = [*self._failure_detector.marks(partner), *self._fencing.deadline]
+        marks.append(Usec(self._failure_detector.lost_at(partner) + HOLD_BACK_USEC))
+        return min((mark for mark in marks if mark > self._view.now), default=None)
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Have the partner fenced when it is silent, and go on when it is proved to be off."""
         partner = self.partner
         if partner is None or partner != self._told:
             self._told = None
         if partner is None or self._told is not None:
             return
-        row, me = self._desk.state.nodes.get(partner), self._desk.state.nodes.get(self._desk.me)
+        row, me = self._view.state.nodes.get(partner), self._view.state.nodes.get(self._view.me)
         if self._fencing.is_proved_off(partner):
             self._told = partner
             self._peer_off(partner)
         elif row is not None and row.state in AT_WORK and me is not None and me.state in AT_WORK:
             is_first = not self._has_less_to_lose(partner)
-            is_time = is_first or self._vigil.lost_at(partner) + HOLD_BACK_USEC <= self._desk.now
-            if is_time and self._vigil.silence(partner):
+            is_time = is_first or self._failure_detector.lost_at(partner) + HOLD_BACK_USEC <= self._view.now
+            if is_time and self._failure_detector.silence(partner):
                 self._fencing.order(partner, row)
 
     def _has_less_to_lose(self, partner: NodeName) -> bool:
         """Whether the partner runs more than this node; both answer alike, by the same log."""
-        rows = self._desk.state.rows.values()
+        rows = self._view.state.rows.values()
         here, there = (
-            sum(1 for row in rows if row.grant_on(name) is not None) for name in (self._desk.me, partner)
+            sum(1 for row in rows if row.grant_on(name) is not None) for name in (self._view.me, partner)
         )
-        return (here, partner) < (there, self._desk.me)
+        return (here, partner) < (there, self._view.me)

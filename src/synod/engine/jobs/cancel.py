@@ -16,14 +16,14 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.jobs.request_state import Waiting
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.jobs.request_state import PendingRequest
 from synod.engine.protocol.effects import Reply
-from synod.engine.protocol.requests import Place
-from synod.engine.units.exclusive import Keeper
-from synod.model.commands import Desired, Wish
+from synod.engine.protocol.requests import GateRequest
+from synod.engine.units.exclusive import ExclusiveController
+from synod.model.commands import Desired, SetDesired
 
 NO_START: Final = ("", "stop")
 """Types of a unit's job by which nobody waits for its gate."""
@@ -31,75 +31,77 @@ STAY_USEC: Final = Usec(350 * USEC_PER_MSEC)
 """Longer than the next command takes, and no time that a script would sleep."""
 
 
-class CallOffs:
+class Cancellations:
     """Tells a start that somebody has ended from one that the cluster has."""
 
-    def __init__(self, desk: Desk, judge: Judge, keeper: Keeper, proposals: Proposals) -> None:
-        self._desk = desk
-        self._judge = judge
-        self._keeper = keeper
+    def __init__(
+        self, view: NodeView, start_check: StartCheck, exclusive: ExclusiveController, proposals: Proposals
+    ) -> None:
+        self._view = view
+        self._start_check = start_check
+        self._exclusive = exclusive
         self._proposals = proposals
-        self._asking: dict[UnitName, Waiting] = {}
+        self._asking: dict[UnitName, PendingRequest] = {}
         """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
-        self._passed: dict[UnitName, Waiting] = {}
+        self._passed: dict[UnitName, PendingRequest] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
         """Starts past their gates whose job was dropped, and whether the gate was open then."""
-        keeper.undecided.extend((self._asking, self._dropped))
+        exclusive.undecided.extend((self._asking, self._dropped))
 
-    def passed(self, one: Waiting) -> None:
+    def passed(self, one: PendingRequest) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._passed[one.unit] = one
-        self._desk.passed[one.unit] = None
+        self._view.passed[one.unit] = None
         self._settle(one.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
-        if unit in self._desk.passed:
-            self._dropped[unit] = self._keeper.is_open(unit)
-        if unit in self._asking or unit in self._desk.passed:
-            self._desk.doubt(unit)
+        if unit in self._view.passed:
+            self._dropped[unit] = self._exclusive.is_open(unit)
+        if unit in self._asking or unit in self._view.passed:
+            self._view.doubt(unit)
 
-    def is_unsure(self, one: Waiting) -> bool:
+    def is_unsure(self, one: PendingRequest) -> bool:
         """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
-        return one.unit in self._asking and self._desk.is_in_doubt(one.unit)
+        return one.unit in self._asking and self._view.is_in_doubt(one.unit)
 
-    def look(self, waiting: Container[int]) -> None:
+    def reconcile(self, waiting: Container[int]) -> None:
         """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
         for unit in [unit for unit, one in self._asking.items() if one.client not in waiting]:
             self._let_go(unit)
         for unit, one in list(self._passed.items()):
             is_off = unit in self._dropped and self._look_at_dropped(one)
-            if is_off or not self._desk.seen(unit).is_still or self._keeper.is_starting(unit):
-                del self._passed[unit], self._desk.passed[unit]
+            if is_off or not self._view.seen(unit).is_still or self._exclusive.is_starting(unit):
+                del self._passed[unit], self._view.passed[unit]
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
         """Let the keeper go on; a start that never began looks like one that a condition has skipped."""
         if self._dropped.pop(unit, None) is None:
             return
-        seen = self._desk.seen(unit)
+        seen = self._view.seen(unit)
         if seen.is_gone and seen.was_skipped:
-            self._keeper.forgive(unit)
-        self._desk.touch([unit])
+            self._exclusive.forgive(unit)
+        self._view.touch([unit])
 
-    def _look_at_dropped(self, one: Waiting) -> bool:
+    def _look_at_dropped(self, one: PendingRequest) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
-        unit, seen = one.unit, self._desk.seen(one.unit)
+        unit, seen = one.unit, self._view.seen(one.unit)
         if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
             self.take_back(one)
             return True
-        if not self._desk.is_in_doubt(unit):
+        if not self._view.is_in_doubt(unit):
             self._settle(unit)
         return False
 
-    def is_called_off(self, one: Waiting) -> bool:
+    def is_canceled(self, one: PendingRequest) -> bool:
         """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
-        if not isinstance(one.request, Place):
+        if not isinstance(one.request, GateRequest):
             return False
         unit = one.unit
-        is_past = self._keeper.is_open(unit) and not self._desk.seen(unit).is_still
-        is_gone = self._is_gone(one, is_past=is_past or self._keeper.is_starting(unit))
+        is_past = self._exclusive.is_open(unit) and not self._view.seen(unit).is_still
+        is_gone = self._is_gone(one, is_past=is_past or self._exclusive.is_starting(unit))
         if one.has_job:
             self._asking[unit] = one
         elif self._asking.get(unit) is one:
@@ -108,17 +110,17 @@ class CallOffs:
 
     def _let_go(self, unit: UnitName) -> None:
         del self._asking[unit]
-        if self._desk.seen(unit).is_gone:
-            self._desk.touch([unit])
+        if self._view.seen(unit).is_gone:
+            self._view.touch([unit])
 
-    def _is_gone(self, one: Waiting, *, is_past: bool) -> bool:
+    def _is_gone(self, one: PendingRequest, *, is_past: bool) -> bool:
         """Follow a start from its question on; the answer waits until there is a wish to take back.
 
         ``is_past`` says that the unit may have begun: then it ends as any other does.
         """
-        desk, seen = self._desk, self._desk.seen(one.unit)
+        view, seen = self._view, self._view.seen(one.unit)
         # A claim needs no wish, but without its start there is none, and the gate would never open.
-        if one.is_committed and one.revision == 0 and not is_contested(desk, one.unit):
+        if one.is_committed and one.revision == 0 and not is_contested(view, one.unit):
             one.has_job = False
             return False
         if seen.is_unclear:
@@ -126,18 +128,18 @@ class CallOffs:
         one.is_off = one.is_off and seen.is_gone
         if not one.is_off:  # else what has happened since is not what has ended it
             self._follow(one, is_past=is_past)
-        is_due = one.is_committed and desk.is_settled
+        is_due = one.is_committed and view.is_settled
         if not one.has_job or not seen.is_gone or (one.is_off and not is_due):
             one.is_read = False
         elif not one.is_read:  # late news may tell of the start before this one, or not yet of the next
             one.is_read = True
-            desk.doubt(one.unit)
-        is_sure = one.is_read and not desk.is_in_doubt(one.unit)
+            view.doubt(one.unit)
+        is_sure = one.is_read and not view.is_in_doubt(one.unit)
         one.is_off = one.is_off or is_sure
         return is_sure and is_due
 
-    def _follow(self, one: Waiting, *, is_past: bool) -> None:
-        seen = self._desk.seen(one.unit)
+    def _follow(self, one: PendingRequest, *, is_past: bool) -> None:
+        seen = self._view.seen(one.unit)
         one.has_job = one.has_job or bool(seen.job)
         one.has_joined = one.has_joined or seen.active == "activating"
         is_done = one.has_joined and seen.is_gone and seen.has_worked
@@ -149,82 +151,82 @@ class CallOffs:
 
         The want of a lease is no such cause: what waits at its gate goes on waiting.
         """
-        desk = self._desk
-        is_ours = desk.is_own_stop(unit) or self._judge.is_taken_along(unit, since=since)
-        is_going = desk.is_stopping or desk.is_leaving or not desk.is_settled
-        return is_ours or is_going or unit not in desk.specs
+        view = self._view
+        is_ours = view.is_own_stop(unit) or self._start_check.is_taken_along(unit, since=since)
+        is_going = view.is_stopping or view.is_leaving or not view.is_settled
+        return is_ours or is_going or unit not in view.specs
 
-    def take_back(self, one: Waiting) -> None:
+    def take_back(self, one: PendingRequest) -> None:
         """Take back the wish of a start that was called off before it began, unless others have it too."""
-        if self._is_own_wish(one.unit, one.revision):
+        if self._is_own_request(one.unit, one.revision):
             self._deny(one.unit, lambda _: None)
 
     def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
         """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
-        is_off = self._desk.seen(unit).is_gone and not self.has_other_cause(unit)
-        if is_off and self._is_own_wish(unit, revision):
+        is_off = self._view.seen(unit).is_gone and not self.has_other_cause(unit)
+        if is_off and self._is_own_request(unit, revision):
             self._deny(unit, done)
         else:
             done(unit)
 
-    def _is_own_wish(self, unit: UnitName, revision: int) -> bool:
-        row = self._desk.row(unit)
+    def _is_own_request(self, unit: UnitName, revision: int) -> bool:
+        row = self._view.row(unit)
         is_last = 0 < revision == row.revision and row.desired is Desired.STARTED
-        return is_last and (self._desk.grant(unit) is not None or not row.grants)
+        return is_last and (self._view.grant(unit) is not None or not row.grants)
 
     def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
         def settled(_: object) -> None:
-            self._desk.touch([unit])  # refused, it lets the gate open again
+            self._view.touch([unit])  # refused, it lets the gate open again
             done(unit)
 
-        me, revision = self._desk.me, self._desk.row(unit).revision
-        denial = Wish(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_called_off=True)
+        me, revision = self._view.me, self._view.row(unit).revision
+        denial = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
         self._proposals.put(denial, settled)
-        self._desk.touch([unit])  # a gate that is open is closed
+        self._view.touch([unit])  # a gate that is open is closed
 
 
 @dataclass(slots=True)
-class _Spare:
+class _LingeringGate:
     unit: UnitName
     text: str
     until: Usec
     is_read: bool = False
 
 
-class Spares:
+class LingeringGates:
     """The gates that wait for nothing but a start."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
-        self._spares: dict[int, _Spare] = {}
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
+        self._lingering_gates: dict[int, _LingeringGate] = {}
 
     @property
     def deadline(self) -> Usec | None:
         """When the first of them has stayed long enough."""
-        if not self._spares:
+        if not self._lingering_gates:
             return None
-        return min((one.until for one in self._spares.values() if not one.is_read), default=None)
+        return min((one.until for one in self._lingering_gates.values() if not one.is_read), default=None)
 
     def keep(self, client: int, unit: UnitName, text: str) -> None:
         """Put off the answer to a gate."""
-        self._spares[client] = _Spare(unit, text, Usec(self._desk.now + STAY_USEC))
+        self._lingering_gates[client] = _LingeringGate(unit, text, Usec(self._view.now + STAY_USEC))
 
     def gone(self, client: int) -> None:
         """Forget a client that hung up."""
-        self._spares.pop(client, None)
+        self._lingering_gates.pop(client, None)
 
-    def look(self) -> dict[int, Place]:
+    def reconcile(self) -> dict[int, GateRequest]:
         """Answer those that nobody has joined; return the questions of the others, which are new ones."""
-        desk, joined = self._desk, dict[int, Place]()
-        for client, one in list(self._spares.items()):
-            seen = desk.seen(one.unit)
+        view, joined = self._view, dict[int, GateRequest]()
+        for client, one in list(self._lingering_gates.items()):
+            seen = view.seen(one.unit)
             if seen.job not in NO_START and not seen.is_unclear:
-                del self._spares[client]
-                joined[client] = Place(unit=one.unit, job=seen.job)
-            elif one.unit in desk.gates or (one.is_read and not desk.is_in_doubt(one.unit)):
-                del self._spares[client]
-                desk.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
-            elif not one.is_read and one.until <= desk.now:  # news of a start are put off
+                del self._lingering_gates[client]
+                joined[client] = GateRequest(unit=one.unit, job=seen.job)
+            elif one.unit in view.gates or (one.is_read and not view.is_in_doubt(one.unit)):
+                del self._lingering_gates[client]
+                view.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
+            elif not one.is_read and one.until <= view.now:  # news of a start are put off
                 one.is_read = True
-                desk.doubt(one.unit)
+                view.doubt(one.unit)
         return joined

@@ -20,21 +20,21 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.jobs.prefetch import Herald
-from synod.engine.jobs.request_state import Waiting
-from synod.engine.jobs.stale_awaits import GATE_USEC, Leftovers
-from synod.engine.jobs.waiters import Lobby
-from synod.engine.protocol.requests import Place, StartUnits, StopUnits, Want
-from synod.model.commands import Desired, NoOp, Wish
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.jobs.prefetch import Prefetch
+from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.stale_awaits import GATE_USEC, StaleAwaits
+from synod.engine.jobs.waiters import Waiters
+from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
+from synod.model.commands import Desired, NoOp, SetDesired
 from synod.model.recovery import is_held_up
 from synod.model.rows import barred
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
-from synod.model.transaction import Wishes, holder, pulled_in
+from synod.model.transaction import Transaction, holder, pulled_in
 
 SILENCE_USEC: Final = Usec(2 * USEC_PER_SEC)
 """A peer whose stream is still there after so long has been heard meanwhile."""
@@ -50,53 +50,53 @@ AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
 
 @dataclass(slots=True)
 class _Start:
-    one: Waiting
+    one: PendingRequest
     units: list[UnitName]
     applied: int
     """The last entry by which they need no wish."""
     proposal: int = 0
 
 
-class Unsaid:
+class UnloggedStarts:
     """Follows each such start until its node has caught up."""
 
     def __init__(
         self,
-        desk: Desk,
+        view: NodeView,
         proposals: Proposals,
         is_idle: Callable[[UnitName], bool],
-        decided: Callable[[Waiting, bool], None],
+        decided: Callable[[PendingRequest, bool], None],
     ) -> None:
         """``decided`` is told, once, whether a start needs its wish after all."""
-        self._desk = desk
+        self._view = view
         self._proposals = proposals
         self._is_idle = is_idle
         self._decided = decided
         self._starts: dict[int, _Start] = {}
 
-    def enter(self, one: Waiting, units: list[UnitName]) -> None:
+    def enter(self, one: PendingRequest, units: list[UnitName]) -> None:
         """Note that no wish was said for units."""
         if units:
-            self._starts[one.client] = _Start(one, units, self._desk.state.applied)
+            self._starts[one.client] = _Start(one, units, self._view.state.applied)
 
-    def is_too_early(self, one: Waiting, *, is_confirmed: bool) -> bool:
+    def is_too_early(self, one: PendingRequest, *, is_confirmed: bool) -> bool:
         """Whether it is old news, perhaps, that a unit runs; without a quorum its node's word will do."""
-        is_heard = is_confirmed and one.asked_at + SILENCE_USEC <= self._desk.now
+        is_heard = is_confirmed and one.asked_at + SILENCE_USEC <= self._view.now
         return one.client in self._starts and not is_heard
 
-    def check(self, one: Waiting) -> None:
+    def check(self, one: PendingRequest) -> None:
         """Look at a start before its verdict."""
         start = self._starts.get(one.client)
         if start is None:
             return
         if self._is_stopped_here(start):
             self._decide(start, is_needed=False)
-        elif start.applied != self._desk.state.applied and not one.is_saying and self._is_asked_for(one):
-            start.applied = self._desk.state.applied
+        elif start.applied != self._view.state.applied and not one.is_saying and self._is_asked_for(one):
+            start.applied = self._view.state.applied
             if any(map(self._is_idle, start.units)):
                 self._decide(start, is_needed=True)
 
-    def look(self, waiting: Container[int]) -> None:
+    def reconcile(self, waiting: Container[int]) -> None:
         """Send the entries; a start that was answered at once costs none."""
         for start in list(self._starts.values()):
             if start.one.client not in waiting:
@@ -106,13 +106,13 @@ class Unsaid:
 
     def _is_stopped_here(self, start: _Start) -> bool:
         """Whether a stop is known to be the later word, in whatever order the two reach the log."""
-        rows = self._desk.state.rows
+        rows = self._view.state.rows
         reached = (name for unit in start.units if unit in rows for name in pulled_in(rows, unit))
-        return any(self._proposals.wished(name) is Desired.STOPPED for name in reached)
+        return any(self._proposals.proposed_state(name) is Desired.STOPPED for name in reached)
 
-    def _is_asked_for(self, one: Waiting) -> bool:
+    def _is_asked_for(self, one: PendingRequest) -> bool:
         """Whether a start is still there: a gate outlives one that is cancelled."""
-        return not isinstance(one.request, Place) or bool(self._desk.seen(one.unit).job)
+        return not isinstance(one.request, GateRequest) or bool(self._view.seen(one.unit).job)
 
     def _send(self, start: _Start) -> None:
         one = start.one
@@ -136,144 +136,148 @@ class Unsaid:
             self._proposals.withdraw(start.proposal)
 
 
-class Grace:
+class GracePeriod:
     """Knows which units are new."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
         self._met: dict[UnitName, Usec] = {}
         """When units came into the log that were not in it when this node began to follow it."""
 
     def meet(self, unit: UnitName) -> None:
         """Note that an entry of the log named a unit."""
-        if unit in self._desk.state.rows:
-            self._met.setdefault(unit, self._desk.now if self._desk.is_registered else NEVER)
+        if unit in self._view.state.rows:
+            self._met.setdefault(unit, self._view.now if self._view.is_registered else NEVER)
         else:
             self._met.pop(unit, None)
 
     def until(self, unit: UnitName) -> Usec:
         """Say until when other nodes may still report a unit."""
-        if not self._desk.row(unit).reports:
-            return Usec(self._desk.now + NEWS_USEC)
+        if not self._view.row(unit).reports:
+            return Usec(self._view.now + NEWS_USEC)
         met = self._met.get(unit, NEVER)
-        if met != NEVER and met + NEWS_USEC > self._desk.now:
+        if met != NEVER and met + NEWS_USEC > self._view.now:
             return Usec(met + NEWS_USEC)
-        spec = self._desk.row(unit).spec
+        spec = self._view.row(unit).spec
         partners = spec.colocate_with if spec is not None else ()
-        is_alone = any(not self._desk.row(name).is_wanted for name in partners)
-        return Usec(self._desk.now + TOGETHER_USEC) if is_alone else NEVER
+        is_alone = any(not self._view.row(name).is_wanted for name in partners)
+        return Usec(self._view.now + TOGETHER_USEC) if is_alone else NEVER
 
 
-class Wishing:
-    """Brings wishes into the log; ``Waiting.is_committed`` tells when one is there."""
+class DesiredStateProposer:
+    """Brings wishes into the log; ``PendingRequest.is_committed`` tells when one is there."""
 
     def __init__(
         self,
-        desk: Desk,
+        view: NodeView,
         readiness: Readiness,
-        judge: Judge,
+        start_check: StartCheck,
         proposals: Proposals,
-        herald: Herald,
-        leftovers: Leftovers,
-        lobby: Lobby,
+        prefetch: Prefetch,
+        stale_awaits: StaleAwaits,
+        waiters: Waiters,
     ) -> None:
-        self._desk = desk
+        self._view = view
         self._readiness = readiness
-        self._judge = judge
+        self._start_check = start_check
         self._proposals = proposals
-        self._herald = herald
-        self._leftovers = leftovers
-        self._lobby = lobby
-        self.unsaid: Final = Unsaid(desk, proposals, self._is_idle, self._caught_up)
+        self._prefetch = prefetch
+        self._stale_awaits = stale_awaits
+        self._waiters = waiters
+        self.unlogged_starts: Final = UnloggedStarts(view, proposals, self._is_idle, self._caught_up)
 
-    def begin(self, one: Waiting) -> None:
+    def begin(self, one: PendingRequest) -> None:
         """Say the wish of a client now, or put it off."""
-        if isinstance(one.request, Want) and self._is_left_out(one.unit):
+        if isinstance(one.request, AwaitRequest) and self._is_left_out(one.unit):
             text = f"{one.unit} is left out: the same start starts a unit that conflicts with it"
-            self._lobby.end(one, ExitStatus.FAILURE, text)
-        elif isinstance(one.request, Want):
-            one.wish_at = Usec(self._desk.now + GATE_USEC)
+            self._waiters.end(one, ExitStatus.FAILURE, text)
+        elif isinstance(one.request, AwaitRequest):
+            one.propose_at = Usec(self._view.now + GATE_USEC)
         elif self._is_log_behind(one):
-            one.wish_at = Usec(self._desk.now + NEWS_USEC)
+            one.propose_at = Usec(self._view.now + NEWS_USEC)
         else:
             self._say(one)
 
     def _is_left_out(self, provider: UnitName) -> bool:
         """Whether no unit of this node would start a provider; an await does not say whose it is."""
-        desk = self._desk
-        users = [name for name in desk.state.edges.named_by.get(provider, ()) if name in desk.specs]
+        view = self._view
+        users = [name for name in view.state.edges.named_by.get(provider, ()) if name in view.specs]
         return bool(users) and all(self._leaves_out(name, provider) for name in users)
 
     def _leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
-        state = self._desk.state
-        return Wishes(state.rows, state.edges, state.applied).leaves_out(unit, provider)
+        state = self._view.state
+        return Transaction(state.rows, state.edges, state.applied).leaves_out(unit, provider)
 
-    def break_tie(self, one: Waiting) -> None:
+    def break_tie(self, one: PendingRequest) -> None:
         """Let the log decide between two claims: the later word counts."""
         one.is_committed = False
         self._propose(one, [one.unit], Desired.STARTED)
 
-    def look_at(self, one: Waiting) -> None:
+    def reconcile_request(self, one: PendingRequest) -> None:
         """Say the wish of a client that waits, if it has turned out to be needed."""
-        self.unsaid.check(one)
-        if one.wish_at != NEVER:
+        self.unlogged_starts.check(one)
+        if one.propose_at != NEVER:
             self._say_when_due(one)
 
-    def _say_when_due(self, one: Waiting) -> None:
+    def _say_when_due(self, one: PendingRequest) -> None:
         """Say a wish that was put off, if the reason for that is gone or its time is up."""
-        if isinstance(one.request, Want):
-            is_due = self._desk.is_settled and not self._is_idle(one.unit)  # a gate has said it
+        if isinstance(one.request, AwaitRequest):
+            is_due = self._view.is_settled and not self._is_idle(one.unit)  # a gate has said it
         else:
             is_due = not self._is_log_behind(one)
-        if is_due or one.wish_at <= self._desk.now:
-            one.wish_at = NEVER
-            if isinstance(one.request, Want) and self._leftovers.is_wished(one.unit, one.asked_at):
+        if is_due or one.propose_at <= self._view.now:
+            one.propose_at = NEVER
+            if isinstance(one.request, AwaitRequest) and self._stale_awaits.is_requested(
+                one.unit, one.asked_at
+            ):
                 one.is_committed = True
             else:
                 self._say(one)
 
-    def _is_log_behind(self, one: Waiting) -> bool:
+    def _is_log_behind(self, one: PendingRequest) -> bool:
         """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
-        spec = self._desk.spec(one.unit) if not isinstance(one.request, StopUnits) else None
-        rows = map(self._desk.row, spec.requisite if spec is not None else ())
-        unsaid = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
-        return any(self._readiness.is_up(row.unit) for row in unsaid)
+        spec = self._view.spec(one.unit) if not isinstance(one.request, StopUnits) else None
+        rows = map(self._view.row, spec.requisite if spec is not None else ())
+        unlogged_starts = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
+        return any(self._readiness.is_up(row.unit) for row in unlogged_starts)
 
-    def _say(self, one: Waiting) -> None:
+    def _say(self, one: PendingRequest) -> None:
         request = one.request
         if isinstance(request, StopUnits):
             return self._propose(one, [request.unit], Desired.STOPPED)
-        spec = self._desk.spec(request.unit)
-        if isinstance(request, Place) and spec is not None and not spec.is_exclusive:
-            here = self._desk.state.nodes.get(self._desk.me)
+        spec = self._view.spec(request.unit)
+        if isinstance(request, GateRequest) and spec is not None and not spec.is_exclusive:
+            here = self._view.state.nodes.get(self._view.me)
             reason = barred(spec, here) if here is not None else ""
-            if self._desk.row(request.unit).lacks:
-                reason = f"it needs {lack(self._desk.row(request.unit), self._desk.state.tickets)}"
+            if self._view.row(request.unit).lacks:
+                reason = f"it needs {lack(self._view.row(request.unit), self._view.state.tickets)}"
             if reason:
-                return self._lobby.end(one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}")
-            one.overrules = self._desk.row(request.unit).revision
-            if self._judge.has_rival(request.unit):  # to stop that takes a word in the log
+                return self._waiters.end(
+                    one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}"
+                )
+            one.overrules = self._view.row(request.unit).revision
+            if self._start_check.has_conflict(request.unit):  # to stop that takes a word in the log
                 return self._propose(one, [request.unit], Desired.STARTED)
             providers = tuple(name for name in spec.pulled_in if not self._leaves_out(one.unit, name))
             return self._say_if_needed(one, providers, self._lacking(spec))
-        known = self._desk.row(request.unit).spec  # a node without its agent may lack its instance too
+        known = self._view.row(request.unit).spec  # a node without its agent may lack its instance too
         is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
         # What a new agent has replayed so far may be of long ago.
-        if is_for_all or not self._desk.is_registered:
+        if is_for_all or not self._view.is_registered:
             return self._propose(one, [request.unit], Desired.STARTED)
         return self._say_if_needed(one, (request.unit,))
 
     def _say_if_needed(
-        self, one: Waiting, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
+        self, one: PendingRequest, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
     ) -> None:
         idle = dict.fromkeys((*lacking, *filter(self._is_idle, units)))
         one.said |= idle
-        self.unsaid.enter(one, [name for name in units if name not in one.said])
+        self.unlogged_starts.enter(one, [name for name in units if name not in one.said])
         if idle or not isinstance(one.request, StartUnits):  # synodctl has the log's word, or none
             self._propose(one, list(idle), Desired.STARTED)
 
-    def _caught_up(self, one: Waiting, is_needed: bool) -> None:
-        if one.client not in self._lobby.waiting:
+    def _caught_up(self, one: PendingRequest, is_needed: bool) -> None:
+        if one.client not in self._waiters.waiting:
             return
         if is_needed:
             one.is_committed = False
@@ -283,19 +287,23 @@ class Wishing:
 
     def _is_idle(self, unit: UnitName) -> bool:
         """Whether saying "start" would change anything."""
-        rows = self._desk.state.rows
+        rows = self._view.state.rows
         if unit not in rows or rows[unit].spec is None:
             return True
         for name in pulled_in(rows, unit):
             row = rows[name]
-            if (row.desired is Desired.STOPPED or row.held) and self._desk.is_exclusive(unit):
+            if (row.desired is Desired.STOPPED or row.stopped_with) and self._view.is_exclusive(unit):
                 return True  # also while instances are up that have yet to carry out that stop
             is_idle = (
-                (not row.is_wanted or row.kept is not None or is_held_up(row, self._desk.state.nodes))
+                (not row.is_wanted or row.kept is not None or is_held_up(row, self._view.state.nodes))
                 if row.spec is None or row.spec.is_exclusive
                 else not self._readiness.is_up(name)
             )
-            if is_idle or holder(rows, name) is not None or self._proposals.wished(name) is Desired.STOPPED:
+            if (
+                is_idle
+                or holder(rows, name) is not None
+                or self._proposals.proposed_state(name) is Desired.STOPPED
+            ):
                 return True
             if row.spec is not None and self._lacking(row.spec):
                 return True
@@ -303,15 +311,15 @@ class Wishing:
 
     def _lacking(self, spec: UnitSpec) -> list[UnitName]:
         """Name what runs everywhere and is up, but not as often, or not where, a unit needs it."""
-        desk, is_homeless = self._desk, spec.is_exclusive and not self._desk.row(spec.unit).grants
+        view, is_unplaced = self._view, spec.is_exclusive and not self._view.row(spec.unit).grants
         named = (*(share.unit for share in spec.shares), *spec.colocate_with)
-        free = (name for name in named if name in spec.pulled_in and not desk.is_exclusive(name))
+        free = (name for name in named if name in spec.pulled_in and not view.is_exclusive(name))
         return [
             name for name in free
-            if not self._readiness.serves(name, spec) or (name in spec.colocate_with and is_homeless)
+            if not self._readiness.serves(name, spec) or (name in spec.colocate_with and is_unplaced)
         ]  # fmt: skip
 
-    def _propose(self, one: Waiting, units: list[UnitName], desired: Desired) -> None:
+    def _propose(self, one: PendingRequest, units: list[UnitName], desired: Desired) -> None:
         if not units:
             self._note_said(one)
             return
@@ -320,36 +328,36 @@ class Wishing:
 
             def settled(change: Change | None, unit: UnitName = unit) -> None:
                 left.pop(unit, None)
-                if change is None or one.client not in self._lobby.waiting:
+                if change is None or one.client not in self._waiters.waiting:
                     return
                 if change.refusal:
-                    self._lobby.end(one, ExitStatus.FAILURE, change.refusal)
+                    self._waiters.end(one, ExitStatus.FAILURE, change.refusal)
                     return
-                if isinstance(one.request, Place) and not left:
-                    self._leftovers.wished(one.unit, one.asked_at)
-                one.revision = self._desk.row(one.unit).revision if unit == one.unit else one.revision
+                if isinstance(one.request, GateRequest) and not left:
+                    self._stale_awaits.proposed_state(one.unit, one.asked_at)
+                one.revision = self._view.row(one.unit).revision if unit == one.unit else one.revision
                 if not left:
                     self._note_said(one)
 
             if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
-                wish = self._herald.wish(unit)
+                set_desired = self._prefetch.set_desired(unit)
             else:
-                wish = Wish(unit=unit, desired=desired, node=self._desk.me)
-            self._proposals.put(wish, settled, patience=Usec(one.deadline - self._desk.now))
+                set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)
+            self._proposals.put(set_desired, settled, timeout_usec=Usec(one.deadline - self._view.now))
 
-    def _note_said(self, one: Waiting) -> None:
+    def _note_said(self, one: PendingRequest) -> None:
         """Note that the log has all of a wish; synodctl without --wait waits for no more."""
         one.is_committed, one.is_saying = True, False
         if isinstance(one.request, StartUnits | StopUnits) and not one.request.is_waiting:
-            self._lobby.end(one, ExitStatus.SUCCESS, "")
+            self._waiters.end(one, ExitStatus.SUCCESS, "")
 
 
-class BootWishes:
+class BootRequests:
     """Units that the boot asked for before the cluster could say whether they need a wish."""
 
-    def __init__(self, desk: Desk, proposals: Proposals, left: Iterable[UnitName]) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, left: Iterable[UnitName]) -> None:
         """``left``: what the boot had asked of an earlier agent."""
-        self._desk = desk
+        self._view = view
         self._proposals = proposals
         self._units = dict.fromkeys(left)
 
@@ -357,13 +365,15 @@ class BootWishes:
         """Note that the boot asked for a unit."""
         self._units[unit] = None
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Say what the boot asked for, once it is known which units need a wish and which have one."""
         for unit in list(self._units):
-            row = self._desk.row(unit)
-            if row.spec is None or not self._desk.is_settled:
+            row = self._view.row(unit)
+            if row.spec is None or not self._view.is_settled:
                 continue
             del self._units[unit]
             if row.spec.is_exclusive and row.desired is None:
-                wish = Wish(unit=unit, desired=Desired.STARTED, node=self._desk.me, only_if_absent=True)
-                self._proposals.put(wish, lambda _: None, patience=AT_BOOT_USEC)
+                set_desired = SetDesired(
+                    unit=unit, desired=Desired.STARTED, node=self._view.me, only_if_absent=True
+                )
+                self._proposals.put(set_desired, lambda _: None, timeout_usec=AT_BOOT_USEC)

@@ -7,38 +7,41 @@ anything, or reaches the log.
 """
 
 from synod.base.ids import UnitName
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Prepare
-from synod.engine.protocol.messages import Expect
-from synod.model.commands import Wish
+from synod.engine.protocol.messages import PrefetchHint
+from synod.model.commands import SetDesired
 from synod.planner.units.plan import start_with_grants
 
 
-class Herald:
+class Prefetch:
     """Tells others what they are likely to start, and hears that of them."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
-        self._wish: Wish | None = None
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
+        self._set_desired: SetDesired | None = None
         self._planned_at = 0
         """The entry after which that was planned."""
 
     def gate_queued(self, unit: UnitName) -> None:
         """Note that PID 1 has a job for the gate of a unit; of many in one transaction the first counts."""
-        desk, row = self._desk, self._desk.row(unit)
-        if desk.is_settled and not row.grants and self._planned_at != desk.state.applied:
-            for order in self.wish(unit).grants:
-                if order.node in desk.connected:
-                    desk.send(order.node, Expect(unit=order.unit))
+        view, row = self._view, self._view.row(unit)
+        if view.is_settled and not row.grants and self._planned_at != view.state.applied:
+            for order in self.set_desired(unit).grants:
+                if order.node in view.connected:
+                    view.send(order.node, PrefetchHint(unit=order.unit))
 
-    def wish(self, unit: UnitName) -> Wish:
+    def set_desired(self, unit: UnitName) -> SetDesired:
         """Return this node's wish that a unit starts, with the grants that follow from it now."""
-        state = self._desk.state
-        if self._wish is None or (self._wish.unit, self._planned_at) != (unit, state.applied):
-            self._wish, self._planned_at = start_with_grants(state, unit, self._desk.me), state.applied
-        return self._wish
+        state = self._view.state
+        if self._set_desired is None or (self._set_desired.unit, self._planned_at) != (unit, state.applied):
+            self._set_desired, self._planned_at = (
+                start_with_grants(state, unit, self._view.me),
+                state.applied,
+            )
+        return self._set_desired
 
-    def hear(self, message: Expect) -> None:
+    def hear(self, message: PrefetchHint) -> None:
         """Load a unit of this node."""
-        if message.unit in self._desk.specs:
-            self._desk.put(Prepare(unit=message.unit))
+        if message.unit in self._view.specs:
+            self._view.put(Prepare(unit=message.unit))

@@ -5,15 +5,15 @@ from dataclasses import dataclass, field
 
 from synod.base.ids import UnitName
 from synod.base.usec import NEVER, Usec
-from synod.engine.protocol.requests import Place, StartUnits, StopUnits, Want
+from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
 
 
 @dataclass(slots=True)
-class Waiting:
+class PendingRequest:
     """A gate, an await, or synodctl with --wait."""
 
     client: int
-    request: Place | Want | StartUnits | StopUnits
+    request: GateRequest | AwaitRequest | StartUnits | StopUnits
     asked_at: Usec
     deadline: Usec
     is_early: bool = False
@@ -32,7 +32,7 @@ class Waiting:
     """What it was told last of that."""
     tell_at: Usec = NEVER
     """When it may be told something else."""
-    wish_at: Usec = NEVER
+    propose_at: Usec = NEVER
     """When its wish is said at the latest; never, if it was said or nobody needs it."""
     news_until: Usec = NEVER
     """Until when other nodes may report what this one has just told them of."""

@@ -12,12 +12,12 @@ keep the unit from being taken over; so PID 1 is asked first, for the drain gets
 from synod.base.ids import UnitName
 from synod.base.usec import NEVER, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.jobs.cancel import CallOffs
-from synod.engine.jobs.request_state import Waiting
-from synod.engine.protocol.requests import Place
-from synod.engine.units.exclusive import Keeper
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.jobs.cancel import Cancellations
+from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.protocol.requests import GateRequest
+from synod.engine.units.exclusive import ExclusiveController
 from synod.model.commands import Desired
 from synod.model.transaction import is_stopped_since
 from synod.model.unit_state import DRAIN, RESTART_JOBS, LocalUnit, hold_of
@@ -27,12 +27,17 @@ class Restarts:
     """The units whose restart is under way."""
 
     def __init__(
-        self, desk: Desk, judge: Judge, keeper: Keeper, call_offs: CallOffs, proposals: Proposals
+        self,
+        view: NodeView,
+        start_check: StartCheck,
+        exclusive: ExclusiveController,
+        cancellations: Cancellations,
+        proposals: Proposals,
     ) -> None:
-        self._desk = desk
-        self._judge = judge
-        self._keeper = keeper
-        self._call_offs = call_offs
+        self._view = view
+        self._start_check = start_check
+        self._exclusive = exclusive
+        self._cancellations = cancellations
         self._proposals = proposals
         self._begun: dict[UnitName, Usec] = {}
         self._pulling: dict[UnitName, int] = {}
@@ -44,91 +49,93 @@ class Restarts:
 
         Of a start there may have been no news: it began NEVER.
         """
-        keeper.undecided.append(self._dropped)
+        exclusive.undecided.append(self._dropped)
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Follow the job of a unit."""
-        desk, seen = self._desk, self._desk.seen(unit)
+        view, seen = self._view, self._view.seen(unit)
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
-            self._begun[unit] = desk.now
-            if not desk.is_settled:
+            self._begun[unit] = view.now
+            if not view.is_settled:
                 self._unjudged[unit] = None
-            elif self._judge.is_wanting(unit):
-                self._pulling[unit] = desk.state.applied
+            elif self._start_check.is_wanting(unit):
+                self._pulling[unit] = view.state.applied
                 if self._requires_a_command(unit) and not seen.has_failed:
-                    self._judge.unprepared[unit] = None
+                    self._start_check.unprepared[unit] = None
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
             self._pulling.pop(unit, None)
             self._unjudged.pop(unit, None)
-            self._judge.unprepared.pop(unit, None)
-        if unit in self._unjudged and desk.is_settled:
+            self._start_check.unprepared.pop(unit, None)
+        if unit in self._unjudged and view.is_settled:
             del self._unjudged[unit]
             if self._requires_what_has_ended(unit):
                 self._pulling[unit] = 0  # any stop may be later than the restart
 
     def _requires_what_has_ended(self, unit: UnitName) -> bool:
         """Whether the log says so; a new agent may not have heard yet of providers that are up."""
-        spec = self._desk.row(unit).spec
-        rows = map(self._desk.row, spec.requires if spec is not None else ())
+        spec = self._view.row(unit).spec
+        rows = map(self._view.row, spec.requires if spec is not None else ())
         return any(row.has_ended and not row.is_done for row in rows)
 
     def _requires_a_command(self, unit: UnitName) -> bool:
         """Whether an exclusive unit requires something that is done: its gate would stay open."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         required = spec.requires if spec is not None and spec.is_exclusive else ()
-        return any(self._desk.row(name).is_done for name in required)
+        return any(self._view.row(name).is_done for name in required)
 
-    def has_asked(self, one: Waiting) -> None:
+    def has_asked(self, one: PendingRequest) -> None:
         """Note that the log has what a client had to say."""
-        if one.unit in self._judge.unprepared and isinstance(one.request, Place):
-            del self._judge.unprepared[one.unit]
-            self._desk.touch([one.unit])
+        if one.unit in self._start_check.unprepared and isinstance(one.request, GateRequest):
+            del self._start_check.unprepared[one.unit]
+            self._view.touch([one.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
         """Whether the gate that asks now is that of a restart that has nothing to wish for.
 
         Its unit is still to run here, and what that requires was up, or has been stopped since.
         """
-        desk = self._desk
+        view = self._view
         if self.pulls(unit):
             return False
-        may_stay = not desk.is_exclusive(unit) or (desk.row(unit).is_wanted and desk.grant(unit) is not None)
-        return unit in self._begun and may_stay and self._proposals.wished(unit) is not Desired.STOPPED
+        may_stay = not view.is_exclusive(unit) or (view.row(unit).is_wanted and view.grant(unit) is not None)
+        return (
+            unit in self._begun and may_stay and self._proposals.proposed_state(unit) is not Desired.STOPPED
+        )
 
     def pulls(self, unit: UnitName) -> bool:
         """Whether a restart has to wish for what its unit requires, and would undo no later stop."""
         entry = self._pulling.get(unit)
-        return entry is not None and not is_stopped_since(self._desk.state.rows, unit, entry)
+        return entry is not None and not is_stopped_since(self._view.state.rows, unit, entry)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""
-        desk, begun = self._desk, self._begun.get(unit)
-        if begun is None and self._keeper.is_open(unit) and desk.seen(hold_of(unit)).is_down:
+        view, begun = self._view, self._begun.get(unit)
+        if begun is None and self._exclusive.is_open(unit) and view.seen(hold_of(unit)).is_down:
             begun = NEVER
-        if begun is None or is_late or unit in self._dropped or desk.grant(unit) is None:
+        if begun is None or is_late or unit in self._dropped or view.grant(unit) is None:
             return
         if not self._has_other_cause(unit, begun):
-            self._dropped[unit] = (begun, desk.row(unit).revision)
-            desk.doubt(unit)
-            desk.doubt(DRAIN)
+            self._dropped[unit] = (begun, view.row(unit).revision)
+            view.doubt(unit)
+            view.doubt(DRAIN)
 
     def take_ended(self) -> dict[UnitName, int]:
         """Return, once, the units whose start or restart somebody has ended, with their revision then."""
-        desk, ended = self._desk, dict[UnitName, int]()
+        view, ended = self._view, dict[UnitName, int]()
         for unit in list(self._dropped):
-            if desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN):
+            if view.is_in_doubt(unit) or view.is_in_doubt(DRAIN):
                 continue
-            (begun, revision), seen = self._dropped.pop(unit), desk.seen(unit)
-            desk.touch([unit])
+            (begun, revision), seen = self._dropped.pop(unit), view.seen(unit)
+            view.touch([unit])
             is_off = _is_stopped(seen, is_restart=begun != NEVER)
-            is_word = desk.seen(DRAIN).is_up and not self._has_other_cause(unit, begun)
+            is_word = view.seen(DRAIN).is_up and not self._has_other_cause(unit, begun)
             if is_off and is_word and seen.load != "masked":
                 ended[unit] = revision
         return ended
 
     def _has_other_cause(self, unit: UnitName, begun: Usec) -> bool:
-        return self._desk.yields(unit) or self._call_offs.has_other_cause(unit, begun)
+        return self._view.yields(unit) or self._cancellations.has_other_cause(unit, begun)
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:

@@ -10,7 +10,7 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirrors import Mirrors
 from synod.model.unit_state import bound_of, mirror_of
 
@@ -20,15 +20,15 @@ earlier, the provider might be placed where that unit may not follow it.
 """
 
 
-class Leftovers:
+class StaleAwaits:
     """Providers whose awaits may still ask, until PID 1 has shown that they will not."""
 
-    def __init__(self, desk: Desk, mirrors: Mirrors) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, mirrors: Mirrors) -> None:
+        self._view = view
         self._mirrors = mirrors
         self._targets: dict[UnitName, UnitName] = {}
         """The target that waits for the await of each."""
-        self._wished: dict[UnitName, Usec] = {}
+        self._requested: dict[UnitName, Usec] = {}
         """When the gate has asked whose wish has pulled in a provider last."""
 
     def start_ended(self, unit: UnitName) -> None:
@@ -40,28 +40,28 @@ class Leftovers:
         self._expect(unit, ())
 
     def _expect(self, unit: UnitName, heard: Container[UnitName]) -> None:
-        spec = self._desk.specs.get(unit)
+        spec = self._view.specs.get(unit)
         if spec is None:
             return
         for provider in spec.awaited:
             if not self._mirrors.has_file(provider) and provider not in heard:
                 self._targets[provider] = (bound_of if provider in spec.binds_to else mirror_of)(provider)
-                self._desk.doubt(self._targets[provider])
+                self._view.doubt(self._targets[provider])
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Forget an await for a unit that is over, or never began."""
         target = self._targets.get(unit)
-        if target is not None and not self._desk.is_in_doubt(target) and not self._desk.seen(target).job:
+        if target is not None and not self._view.is_in_doubt(target) and not self._view.seen(target).job:
             del self._targets[unit]
 
-    def wished(self, unit: UnitName, asked_at: Usec) -> None:
+    def proposed_state(self, unit: UnitName, asked_at: Usec) -> None:
         """Note that the wish of a gate is in the log."""
-        spec = self._desk.spec(unit)
-        self._wished |= dict.fromkeys(spec.pulled_in if spec is not None else (), asked_at)
+        spec = self._view.spec(unit)
+        self._requested |= dict.fromkeys(spec.pulled_in if spec is not None else (), asked_at)
 
-    def is_wished(self, provider: UnitName, asked_at: Usec) -> bool:
+    def is_requested(self, provider: UnitName, asked_at: Usec) -> bool:
         """Whether an await came with a gate that has spoken for it: twice would repeat a failed start."""
-        return provider in self._wished and abs(self._wished[provider] - asked_at) < GATE_USEC
+        return provider in self._requested and abs(self._requested[provider] - asked_at) < GATE_USEC
 
     def take(self, provider: UnitName) -> bool:
         """Return whether the await that asks now is one of them; the next one is not."""

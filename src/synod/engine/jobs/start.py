@@ -12,25 +12,25 @@ from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import Desk
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested, is_tied
 from synod.engine.dependencies.mirrors import Mirrors
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.start_check import Judge, Prospect, Verdict
-from synod.engine.jobs.cancel import NO_START, CallOffs, Spares
-from synod.engine.jobs.desired_state import BootWishes, Grace, Wishing
-from synod.engine.jobs.prefetch import Herald
-from synod.engine.jobs.request_state import Waiting
+from synod.engine.dependencies.start_check import CheckResult, Outlook, StartCheck
+from synod.engine.jobs.cancel import NO_START, Cancellations, LingeringGates
+from synod.engine.jobs.desired_state import BootRequests, DesiredStateProposer, GracePeriod
+from synod.engine.jobs.prefetch import Prefetch
+from synod.engine.jobs.request_state import PendingRequest
 from synod.engine.jobs.restart import Restarts
 from synod.engine.jobs.resume import Resumption
-from synod.engine.jobs.stale_awaits import Leftovers
-from synod.engine.jobs.wait import Halts, Launches
-from synod.engine.jobs.waiters import STATUS_USEC, Lobby
+from synod.engine.jobs.stale_awaits import StaleAwaits
+from synod.engine.jobs.wait import StartWait, StopWait
+from synod.engine.jobs.waiters import STATUS_USEC, Waiters
 from synod.engine.protocol.effects import Extend
-from synod.engine.protocol.requests import Place, StartUnits, StopUnits, Want
-from synod.engine.units.exclusive import PRIORITY_WARNING, Keeper
-from synod.model.commands import Ending
+from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
+from synod.engine.units.exclusive import PRIORITY_WARNING, ExclusiveController
+from synod.model.commands import StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
 
@@ -42,36 +42,38 @@ VERDICT_USEC: Final = Usec(4 * USEC_PER_MSEC)
 """The same for each of them when they are many: the share of the time that verdicts take must not grow."""
 
 
-class Clients:
+class StartRequests:
     """Who waits for a start or a stop, and what they are told."""
 
     def __init__(
         self,
-        desk: Desk,
+        view: NodeView,
         readiness: Readiness,
-        judge: Judge,
-        keeper: Keeper,
+        start_check: StartCheck,
+        exclusive: ExclusiveController,
         mirrors: Mirrors,
         proposals: Proposals,
-        herald: Herald,
-        memos: Memos,
+        prefetch: Prefetch,
+        saved: SavedStates,
     ) -> None:
-        self._desk = desk
+        self._view = view
         self._readiness = readiness
-        self._judge = judge
-        self._keeper = keeper
+        self._start_check = start_check
+        self._exclusive = exclusive
         self._mirrors = mirrors
-        self.grace: Final = Grace(desk)
-        self._boot = BootWishes(desk, proposals, keeper.everywhere.owed)
-        self.call_offs: Final = CallOffs(desk, judge, keeper, proposals)
-        self.leftovers: Final = Leftovers(desk, mirrors)
-        self.restarts: Final = Restarts(desk, judge, keeper, self.call_offs, proposals)
-        self._resumption = Resumption(desk, memos, keeper, self.call_offs, self.leftovers)
-        self.lobby: Final = Lobby(desk, mirrors, self._resumption)
-        self._wishing = Wishing(desk, readiness, judge, proposals, herald, self.leftovers, self.lobby)
-        self._halts = Halts(desk, readiness, self.lobby)
-        self._launches = Launches(desk, readiness, judge, self.lobby)
-        self._spares = Spares(desk)
+        self.grace: Final = GracePeriod(view)
+        self._boot = BootRequests(view, proposals, exclusive.per_node.owed)
+        self.cancellations: Final = Cancellations(view, start_check, exclusive, proposals)
+        self.stale_awaits: Final = StaleAwaits(view, mirrors)
+        self.restarts: Final = Restarts(view, start_check, exclusive, self.cancellations, proposals)
+        self._resumption = Resumption(view, saved, exclusive, self.cancellations, self.stale_awaits)
+        self.waiters: Final = Waiters(view, mirrors, self._resumption)
+        self._proposer = DesiredStateProposer(
+            view, readiness, start_check, proposals, prefetch, self.stale_awaits, self.waiters
+        )
+        self._stop_wait = StopWait(view, readiness, self.waiters)
+        self._start_wait = StartWait(view, readiness, start_check, self.waiters)
+        self._lingering_gates = LingeringGates(view)
         self._judge_at = NEVER
         self._is_put_off = False
         self.touched: dict[UnitName, None] = {}
@@ -80,216 +82,230 @@ class Clients:
     @property
     def deadline(self) -> Usec | None:
         """When the first of them has waited long enough."""
-        spare = self._spares.deadline
-        if not self.lobby.waiting:
+        spare = self._lingering_gates.deadline
+        if not self.waiters.waiting:
             return spare
-        waiting = self.lobby.waiting.values()
-        marks = [one.news_until for one in waiting if one.news_until > self._desk.now]
-        marks += [one.tell_at for one in waiting if one.shown != one.told and one.tell_at > self._desk.now]
-        marks += [one.wish_at for one in waiting if one.wish_at != NEVER]
+        waiting = self.waiters.waiting.values()
+        marks = [one.news_until for one in waiting if one.news_until > self._view.now]
+        marks += [one.tell_at for one in waiting if one.shown != one.told and one.tell_at > self._view.now]
+        marks += [one.propose_at for one in waiting if one.propose_at != NEVER]
         marks += [self._judge_at] if self._is_put_off else []
         marks += [spare] if spare is not None else []
         return min((*marks, *(one.deadline for one in waiting)))
 
-    def ask(self, client: int, request: Place | Want | StartUnits | StopUnits) -> None:
+    def ask(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
         """Take a request that may have to wait."""
-        is_claim = is_contested(self._desk, request.unit) and self._desk.is_being_started(request.unit)
-        if self._desk.is_booting and isinstance(request, Place | Want) and not is_claim:
+        is_claim = is_contested(self._view, request.unit) and self._view.is_being_started(request.unit)
+        if self._view.is_booting and isinstance(request, GateRequest | AwaitRequest) and not is_claim:
             return self._ask_at_boot(client, request)
-        spec = self._desk.spec(request.unit)
-        if isinstance(request, Place) and self._is_moot(request):
+        spec = self._view.spec(request.unit)
+        if isinstance(request, GateRequest) and self._is_obsolete(request):
             return self._dismiss(client, request)
-        patience = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
-        one = Waiting(client, request, self._desk.now, Usec(self._desk.now + patience))
+        timeout_usec = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
+        one = PendingRequest(client, request, self._view.now, Usec(self._view.now + timeout_usec))
         is_stop = isinstance(request, StopUnits)
-        one.news_until = (self._halts.news_until if is_stop else self.grace.until)(request.unit)
-        self.lobby.enter(one)
+        one.news_until = (self._stop_wait.news_until if is_stop else self.grace.until)(request.unit)
+        self.waiters.enter(one)
         if not isinstance(request, StartUnits | StopUnits):
-            self._desk.put(Extend(client=client, span=Usec(patience + ANSWER_USEC)))
-        one.is_early = isinstance(request, Place | Want) and self._resumption.is_pending
+            self._view.put(Extend(client=client, span=Usec(timeout_usec + ANSWER_USEC)))
+        one.is_early = isinstance(request, GateRequest | AwaitRequest) and self._resumption.is_pending
         if not one.is_early:
             self._begin(one)
 
     def gone(self, client: int) -> bool:
         """Forget a client that hung up; return whether it was waiting for a verdict."""
-        self._spares.gone(client)
-        return self.lobby.gone(client)
+        self._lingering_gates.gone(client)
+        return self.waiters.gone(client)
 
-    def _begin(self, one: Waiting) -> None:
+    def _begin(self, one: PendingRequest) -> None:
         request, one.is_early = one.request, False
         if self._resumption.resume(one):
             pass
-        elif isinstance(request, Place) and self.restarts.is_at_gate(request.unit):
+        elif isinstance(request, GateRequest) and self.restarts.is_at_gate(request.unit):
             one.is_committed = True
         elif self._is_of_own_start(request):
             one.is_committed, one.is_optional = True, self._is_optional(request)
-            one.overrules = self._desk.row(one.unit).revision if is_contested(self._desk, one.unit) else 0
+            one.overrules = self._view.row(one.unit).revision if is_contested(self._view, one.unit) else 0
         else:
-            self._wishing.begin(one)
+            self._proposer.begin(one)
 
-    def _is_moot(self, request: Place) -> bool:
+    def _is_obsolete(self, request: GateRequest) -> bool:
         """Whether a gate has been left behind: its unit is not to start any more, or only later.
 
         A start that the keeper made itself and closed the gate behind is skipped, and made again later.
         """
         unit = request.unit
-        return request.job in NO_START or (self._keeper.is_starting(unit) and not self._keeper.is_open(unit))
+        return request.job in NO_START or (
+            self._exclusive.is_starting(unit) and not self._exclusive.is_open(unit)
+        )
 
-    def _dismiss(self, client: int, request: Place) -> None:
+    def _dismiss(self, client: int, request: GateRequest) -> None:
         """Answer a gate that was left behind; perhaps nobody has said why its start has failed."""
-        verdict, text = self._judge.verdict(request.unit), "its start was put off or cancelled"
+        result, text = self._start_check.evaluate(request.unit), "its start was put off or cancelled"
         if request.job not in NO_START:
-            self.lobby.reply(client, ExitStatus.SUCCESS, text)
+            self.waiters.reply(client, ExitStatus.SUCCESS, text)
             return
-        if verdict.prospect is Prospect.HOPELESS:
-            text = verdict.text
-            self._desk.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
-        self._spares.keep(client, request.unit, text)
+        if result.outlook is Outlook.UNSATISFIABLE:
+            text = result.text
+            self._view.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
+        self._lingering_gates.keep(client, request.unit, text)
 
-    def _is_of_own_start(self, request: Place | Want | StartUnits | StopUnits) -> bool:
+    def _is_of_own_start(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
         """Whether a start of the keeper's own brought the question about, which is nobody's wish.
 
         What the start waits for may just have been stopped by somebody.
         """
-        if isinstance(request, Place):
-            is_pulling = self.restarts.pulls(request.unit) and self._desk.row(request.unit).is_wanted
-            return self._desk.is_being_started(request.unit) and not is_pulling
-        if not isinstance(request, Want):
+        if isinstance(request, GateRequest):
+            is_pulling = self.restarts.pulls(request.unit) and self._view.row(request.unit).is_wanted
+            return self._view.is_being_started(request.unit) and not is_pulling
+        if not isinstance(request, AwaitRequest):
             return False
-        users = self._desk.state.edges.named_by.get(request.unit, {})
+        users = self._view.state.edges.named_by.get(request.unit, {})
         pulling = (mirror_of(request.unit), bound_of(request.unit), *users)
-        return self.leftovers.take(request.unit) or any(map(self._desk.is_started_unasked, pulling))
+        return self.stale_awaits.take(request.unit) or any(map(self._view.is_started_unasked, pulling))
 
-    def _is_optional(self, request: Place | Want | StartUnits | StopUnits) -> bool:
+    def _is_optional(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
         """Whether nothing that is about to start here needs the provider that an await asks for."""
-        users = self._desk.state.edges.needed_by.get(request.unit, {})
-        is_needed = any(self._desk.is_being_started(name) or self._desk.seen(name).job for name in users)
-        return isinstance(request, Want) and not is_needed
+        users = self._view.state.edges.needed_by.get(request.unit, {})
+        is_needed = any(self._view.is_being_started(name) or self._view.seen(name).job for name in users)
+        return isinstance(request, AwaitRequest) and not is_needed
 
-    def _ask_at_boot(self, client: int, request: Place | Want) -> None:
+    def _ask_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
-        if isinstance(request, Place):
-            self._keeper.everywhere.wanted_at_boot(request.unit)
+        if isinstance(request, GateRequest):
+            self._exclusive.per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
-        self.lobby.reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
+        self.waiters.reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
 
     # The verdict
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Answer whoever can be answered; tell the others what they wait for."""
         touched, self.touched = self.touched, {}
-        for client, request in self._spares.look().items():
+        for client, request in self._lingering_gates.reconcile().items():
             self.ask(client, request)
-        self._boot.look()
-        self._resumption.look()
-        is_due = self._judge_at <= self._desk.now
+        self._boot.reconcile()
+        self._resumption.reconcile()
+        is_due = self._judge_at <= self._view.now
         self._is_put_off = not is_due
         if is_due:
-            self._judge_at = Usec(self._desk.now + max(JUDGE_USEC, VERDICT_USEC * len(self.lobby.waiting)))
-        is_calm = not is_due and self._desk.is_settled
-        for one in list(self.lobby.waiting.values()):
+            self._judge_at = Usec(self._view.now + max(JUDGE_USEC, VERDICT_USEC * len(self.waiters.waiting)))
+        is_calm = not is_due and self._view.is_settled
+        for one in list(self.waiters.waiting.values()):
             if is_calm and one.is_resting and one.request.unit not in touched:
                 continue
             one.is_resting = False
             if one.is_early and not self._resumption.is_pending:
                 self._begin(one)
-            self._wishing.look_at(one)
-            if one.client not in self.lobby.waiting:
+            self._proposer.reconcile_request(one)
+            if one.client not in self.waiters.waiting:
                 continue
-            if self.call_offs.is_called_off(one):
+            if self.cancellations.is_canceled(one):
                 self._call_off(one)
-            elif one.is_committed and self._desk.is_settled:
+            elif one.is_committed and self._view.is_settled:
                 self.restarts.has_asked(one)
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:
-                self.lobby.show(one, "waiting for the cluster's log to accept the wish")
-            if one.client in self.lobby.waiting and not one.is_early:
+                self.waiters.show(one, "waiting for the cluster's log to accept the wish")
+            if one.client in self.waiters.waiting and not one.is_early:
                 self._resumption.note(one)
-        self.call_offs.look(self.lobby.waiting)
-        self._wishing.unsaid.look(self.lobby.waiting)
+        self.cancellations.reconcile(self.waiters.waiting)
+        self._proposer.unlogged_starts.reconcile(self.waiters.waiting)
 
-    def _call_off(self, one: Waiting) -> None:
-        if not self.lobby.has_lost_an_await(one):  # which is nobody's word
-            self.call_offs.take_back(one)
-        self.lobby.gone(one.client)
-        self._spares.keep(one.client, one.unit, "its start was called off")
+    def _call_off(self, one: PendingRequest) -> None:
+        if not self.waiters.has_lost_an_await(one):  # which is nobody's word
+            self.cancellations.take_back(one)
+        self.waiters.gone(one.client)
+        self._lingering_gates.keep(one.client, one.unit, "its start was called off")
 
-    def _look_at(self, one: Waiting, *, is_due: bool) -> None:
+    def _look_at(self, one: PendingRequest, *, is_due: bool) -> None:
         match one.request:
             case StopUnits():
-                self._halts.look_at(one)
-            case Place() if self.call_offs.is_unsure(one):
+                self._stop_wait.reconcile_request(one)
+            case GateRequest() if self.cancellations.is_unsure(one):
                 return
-            case Place() if self._keeper.is_open(one.unit):
-                self._keeper.passed(one.unit)
-                self.call_offs.passed(one)
-                self.lobby.end(one, ExitStatus.SUCCESS, "")
+            case GateRequest() if self._exclusive.is_open(one.unit):
+                self._exclusive.passed(one.unit)
+                self.cancellations.passed(one)
+                self.waiters.end(one, ExitStatus.SUCCESS, "")
                 return
-            case Place() if is_tied(self._desk, one.unit):
-                self._wishing.break_tie(one)
-            case Want() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(one.unit):
-                self.lobby.end(one, ExitStatus.SUCCESS, "")
+            case GateRequest() if is_tied(self._view, one.unit):
+                self._proposer.break_tie(one)
+            case AwaitRequest() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(
+                one.unit
+            ):
+                self.waiters.end(one, ExitStatus.SUCCESS, "")
                 return
-            case Want() if self._desk.row(one.unit).is_done and not self._judge.is_rising(one.unit):
-                self.lobby.end(one, ExitStatus.SUCCESS, "")
+            case AwaitRequest() if self._view.row(one.unit).is_done and not self._start_check.is_rising(
+                one.unit
+            ):
+                self.waiters.end(one, ExitStatus.SUCCESS, "")
                 return
             case _ if is_due or self._readiness.is_up(one.unit):
                 one.is_judged = True
-                is_again = isinstance(one.request, Place) and self._readiness.exported(one.unit)
-                verdict = self._judge.hindrance(one.unit) if is_again else None
-                self._pronounce(one, verdict or self._judge.verdict(one.unit, overruled=one.overrules))
-            case Want():
+                is_again = isinstance(one.request, GateRequest) and self._readiness.exported(one.unit)
+                result = self._start_check.blocker(one.unit) if is_again else None
+                self._pronounce(one, result or self._start_check.evaluate(one.unit, overruled=one.overrules))
+            case AwaitRequest():
                 one.is_resting = True
 
-    def _pronounce(self, one: Waiting, verdict: Verdict) -> None:
-        row = self._desk.row(one.unit)
-        end = row.failure if row.failure is not None and row.failure.ending is Ending.FINISHED else None
-        is_lost = self._launches.is_stalled(one, verdict) or verdict.prospect is Prospect.HOPELESS
-        if end is not None and (row.has_been_up or end.was_skipped) and not isinstance(one.request, Want):
+    def _pronounce(self, one: PendingRequest, result: CheckResult) -> None:
+        row = self._view.row(one.unit)
+        end = row.failure if row.failure is not None and row.failure.ending is StopReason.FINISHED else None
+        is_lost = self._start_wait.is_stalled(one, result) or result.outlook is Outlook.UNSATISFIABLE
+        if (
+            end is not None
+            and (row.has_been_up or end.was_skipped)
+            and not isinstance(one.request, AwaitRequest)
+        ):
             # As on one node, where the start of what has done its work is no failure, nor what is skipped.
             what = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
-            self.lobby.end_away(one, f"{one.unit} {what} on {end.node}")
-        elif is_lost and self._desk.now < one.news_until:
-            self.lobby.show(one, f"waiting for news: {verdict.text}")
+            self.waiters.end_away(one, f"{one.unit} {what} on {end.node}")
+        elif is_lost and self._view.now < one.news_until:
+            self.waiters.show(one, f"waiting for news: {result.text}")
         elif is_lost:
-            self.lobby.end(one, ExitStatus.FAILURE, verdict.text)
+            self.waiters.end(one, ExitStatus.FAILURE, result.text)
         elif isinstance(one.request, StartUnits):
-            self._launches.look_at(one, verdict)
-        elif verdict.prospect is Prospect.WAITING:
-            self._wait_on(one, verdict.text)
-        elif isinstance(one.request, Place):
-            self._turn_away(one, verdict.text)
+            self._start_wait.reconcile_request(one, result)
+        elif result.outlook is Outlook.WAITING:
+            self._wait_on(one, result.text)
+        elif isinstance(one.request, GateRequest):
+            self._turn_away(one, result.text)
 
-    def _turn_away(self, one: Waiting, text: str) -> None:
+    def _turn_away(self, one: PendingRequest, text: str) -> None:
         """Answer the gate of a unit that runs, unless it is to start here too."""
-        spec, grant = self._desk.spec(one.unit), self._desk.grant(one.unit)
+        spec, grant = self._view.spec(one.unit), self._view.grant(one.unit)
         if grant is not None and not grant.is_revoked:
-            self.lobby.show(one, f"{text}; waiting until it may start here as well")
+            self.waiters.show(one, f"{text}; waiting until it may start here as well")
         elif spec is None or not spec.is_exclusive or self._readiness.exported(one.unit):
             return
-        elif self._wishing.unsaid.is_too_early(one, is_confirmed=self._readiness.is_confirmed(one.unit)):
-            self.lobby.show(one, f"{text}, by the last news; waiting for the cluster's log to confirm that")
+        elif self._proposer.unlogged_starts.is_too_early(
+            one, is_confirmed=self._readiness.is_confirmed(one.unit)
+        ):
+            self.waiters.show(
+                one, f"{text}, by the last news; waiting for the cluster's log to confirm that"
+            )
         else:
             where = ", ".join(self._readiness.holders(one.unit))
-            self.lobby.end_away(one, f"{one.unit} runs on {where}, not here")
+            self.waiters.end_away(one, f"{one.unit} runs on {where}, not here")
 
-    def _wait_on(self, one: Waiting, text: str) -> None:
+    def _wait_on(self, one: PendingRequest, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""
-        is_known = one.asked_at + STATUS_USEC <= self._desk.now  # by then there is news of who needs it
+        is_known = one.asked_at + STATUS_USEC <= self._view.now  # by then there is news of who needs it
         has_failed = is_known and self._readiness.under_way(one.unit) == {AUTO_RESTART}
-        is_in_vain = one.is_optional and not self._judge.is_rising(one.unit)
-        is_over = has_failed or (isinstance(one.request, Want) and self._launches.is_over(one))
-        is_unasked = isinstance(one.request, Want) and self._desk.row(one.unit).desired is None
-        is_left_out = is_known and is_unasked and self._judge.has_rival(one.unit)
+        is_in_vain = one.is_optional and not self._start_check.is_rising(one.unit)
+        is_over = has_failed or (isinstance(one.request, AwaitRequest) and self._start_wait.is_over(one))
+        is_unasked = isinstance(one.request, AwaitRequest) and self._view.row(one.unit).desired is None
+        is_left_out = is_known and is_unasked and self._start_check.has_conflict(one.unit)
         if is_in_vain or is_left_out or (is_over and self._is_optional(one.request)):
-            self.lobby.end(one, ExitStatus.FAILURE, text)
+            self.waiters.end(one, ExitStatus.FAILURE, text)
         else:
-            self.lobby.show(one, text)
+            self.waiters.show(one, text)
 
     def tick(self) -> None:
         """Give up on whoever has waited long enough."""
-        for one in list(self.lobby.waiting.values()):
-            if one.deadline <= self._desk.now:
-                self.lobby.end(
+        for one in list(self.waiters.waiting.values()):
+            if one.deadline <= self._view.now:
+                self.waiters.end(
                     one, ExitStatus.TIMEOUT, f"gave up waiting: {one.shown or 'no answer from the cluster'}"
                 )

@@ -20,20 +20,20 @@ from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import Desk
-from synod.engine.dependencies.mirror_stops import Felling
-from synod.engine.dependencies.restart_deps import Along
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.mirror_stops import MirrorStops
+from synod.engine.dependencies.restart_deps import RestartDependencies
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.jobs.restart import Restarts
-from synod.engine.jobs.stop_inactive import Dues
+from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.protocol.effects import Reply
-from synod.engine.protocol.requests import ReleaseHold
-from synod.engine.units.exclusive import PRIORITY_WARNING, Keeper
-from synod.engine.units.on_exit import Ends
-from synod.model.commands import Alarm, Desired, Interruption, Wish
-from synod.model.saved_state import BLANK, Memo
+from synod.engine.protocol.requests import HoldRequest
+from synod.engine.units.exclusive import PRIORITY_WARNING, ExclusiveController
+from synod.engine.units.on_exit import ExitReporter
+from synod.model.commands import Alarm, Desired, SetDesired, UnitExited
+from synod.model.saved_state import BLANK, SavedState
 from synod.model.state import Change
 from synod.model.unit_state import bound_of, hold_of, mirror_of, subject_of
 
@@ -41,68 +41,70 @@ COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long a stop waits for its wish to be committed, and for that of a start that has replaced it."""
 
 
-class Initiative:
+class StopOrigin:
     """Compares when a hold began to stop with what this node has done."""
 
-    def __init__(self, desk: Desk, felling: Felling) -> None:
-        self._desk = desk
-        self._felling = felling
+    def __init__(self, view: NodeView, mirror_stops: MirrorStops) -> None:
+        self._view = view
+        self._mirror_stops = mirror_stops
         self._dropped: dict[UnitName, Usec] = {}
         """When this agent last heard that a job of a unit had given way to another."""
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped: a hold that began to stop for a restart goes on for our stop."""
-        self._dropped[unit] = self._desk.now
+        self._dropped[unit] = self._view.now
 
-    def is_before_ours(self, request: ReleaseHold) -> bool:
+    def is_before_ours(self, request: HoldRequest) -> bool:
         """Whether a stop is older than all of this node's own: any may reach it by a key in [Unit]."""
-        since, ours = request.since, self._desk.stopping_since
+        since, ours = request.since, self._view.stopping_since
         if since is None or since <= self._dropped.get(request.unit, 0):
             return False
         return ours is None or since < ours
 
-    def is_first(self, request: ReleaseHold) -> bool:
+    def is_first(self, request: HoldRequest) -> bool:
         """Whether no provider can have caused it either; to be asked when the units have been read."""
-        spec, since = self._desk.spec(request.unit), request.since
+        spec, since = self._view.spec(request.unit), request.since
         if spec is None or since is None or not self.is_before_ours(request):
             return False
-        felling, bound = self._felling, map(bound_of, spec.binds_to)
-        if any(felling.begun(target) <= since and not self._desk.seen(target).is_up for target in bound):
+        mirror_stops, bound = self._mirror_stops, map(bound_of, spec.binds_to)
+        if any(
+            mirror_stops.begun(target) <= since and not self._view.seen(target).is_up for target in bound
+        ):
             return False
         targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
-        is_felled = any(felling.was_stopping(target, since) for target in targets)
-        return not is_felled and not any(map(self._has_fallen, spec.needed))
+        is_stop_propagated = any(mirror_stops.was_stopping(target, since) for target in targets)
+        return not is_stop_propagated and not any(map(self._has_fallen, spec.needed))
 
     def _has_fallen(self, provider: UnitName) -> bool:
         """Whether a provider on this node goes down, or is, not by the cluster: PID 1 may pass that on."""
-        seen = self._desk.seen(provider)
-        is_here = seen.has_failed or not seen.is_still or self._desk.grant(provider) is not None
-        return is_here and not seen.is_up and not self._desk.is_own_stop(provider)
+        seen = self._view.seen(provider)
+        is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
+        return is_here and not seen.is_up and not self._view.is_own_stop(provider)
 
 
-class Holds:
+class StopRequests:
     """Stops of this node's units, from the hold's question to its answer."""
 
     def __init__(
-        self, desk: Desk, barriers: Barriers, judge: Judge, keeper: Keeper, proposals: Proposals,
-        memos: Memos, restarts: Restarts, ends: Ends, dues: Dues, along: Along,
+        self, view: NodeView, barriers: StopBarriers, start_check: StartCheck, exclusive: ExclusiveController, proposals: Proposals,
+        saved: SavedStates, restarts: Restarts, exit_reporter: ExitReporter, pending_starts: PendingStarts, restart_deps: RestartDependencies,
     ) -> None:  # fmt: skip
-        self._desk = desk
+        self._view = view
         self._barriers = barriers
-        self._judge = judge
-        self._keeper = keeper
+        self._start_check = start_check
+        self._exclusive = exclusive
         self._proposals = proposals
-        self._memos = memos
+        self._saved = saved
         self._restarts = restarts
-        self._ends = ends
-        self._dues = dues
-        self._along = along
-        self._initiative = Initiative(desk, barriers.felling)
-        said = (name for name, memo in memos.kept.items() if memo.is_said)
+        self._exit_reporter = exit_reporter
+        self._pending_starts = pending_starts
+        self._restart_deps = restart_deps
+        self._origin = StopOrigin(view, barriers.mirror_stops)
+        said = (name for name, saved_state in saved.kept.items() if saved_state.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
         self._asking: dict[int, tuple[UnitName, Usec]] = {}
-        self._early: dict[int, tuple[ReleaseHold, Usec, bool]] = {}
+        self._early: dict[int, tuple[HoldRequest, Usec, bool]] = {}
         """Questions that came before this agent knew the cluster or its own units.
 
         With them, whether the stop was this node's own doing then: once the unit is down nobody can tell any
@@ -112,79 +114,79 @@ class Holds:
     @property
     def deadline(self) -> Usec | None:
         """When the first one has been waited for long enough."""
-        replaced = self._keeper.replaced
+        replaced = self._exclusive.replaced
         if not self._asking and not self._early and not replaced:
             return None
         asking = [until for _, until in self._asking.values()]
         return min((*asking, *replaced.values(), *(until for _, until, _ in self._early.values())))
 
-    def ask(self, client: int, request: ReleaseHold) -> None:
+    def ask(self, client: int, request: HoldRequest) -> None:
         """Take a hold's question."""
-        is_ours = self._is_ours(request.unit) and not self._initiative.is_before_ours(request)
-        if self._desk.may_judge:
+        is_ours = self._is_ours(request.unit) and not self._origin.is_before_ours(request)
+        if self._view.may_judge:
             self._judge_stop(client, request, is_ours=is_ours)
         else:
-            self._early[client] = (request, Usec(self._desk.now + COMMIT_USEC), is_ours)
+            self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Take up the early questions as soon as they can be judged."""
-        if self._early and self._desk.may_judge:
+        if self._early and self._view.may_judge:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
                 self._judge_stop(client, request, is_ours=is_ours)
         for unit, revision in self._restarts.take_ended().items():
             self._stop_without_question(unit, revision)
-        for unit, revision in self._dues.take_ended():
-            self._keeper.only_here[unit] = revision
-            self._commit(unit, revision, partial(self._dues.said, unit))
-        self._along.look()
+        for unit, revision in self._pending_starts.take_ended():
+            self._exclusive.only_here[unit] = revision
+            self._commit(unit, revision, partial(self._pending_starts.said, unit))
+        self._restart_deps.reconcile()
         for hold in [hold for hold in self._said if self._is_over(hold)]:
             del self._said[hold]
-            self._memos.leave(hold, BLANK)
+            self._saved.leave(hold, BLANK)
         # What is left of the lease is for the stop itself.
-        self._let_go([client for client, (unit, _) in self._asking.items() if self._desk.yields(unit)])
+        self._let_go([client for client, (unit, _) in self._asking.items() if self._view.yields(unit)])
 
     def _stop_without_question(self, unit: UnitName, revision: int) -> None:
         """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
-        is_said = unit in self._keeper.only_here or any(name == unit for name, _ in self._asking.values())
+        is_said = unit in self._exclusive.only_here or any(name == unit for name, _ in self._asking.values())
         if is_said:
             return  # both jobs had come before its question
         if not self._is_ours(unit) and self._is_said_here(unit):
-            self._keeper.only_here[unit] = revision
+            self._exclusive.only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
 
     def _is_over(self, hold: UnitName) -> bool:
-        seen = self._desk.seen(hold)
-        return self._desk.are_units_read and seen.active != "deactivating" and not seen.is_unclear
+        seen = self._view.seen(hold)
+        return self._view.are_units_read and seen.active != "deactivating" and not seen.is_unclear
 
-    def _judge_stop(self, client: int, request: ReleaseHold, *, is_ours: bool) -> None:
+    def _judge_stop(self, client: int, request: HoldRequest, *, is_ours: bool) -> None:
         unit = request.unit
-        spec = self._desk.spec(unit)
-        if spec is None or not self._desk.is_member:
+        spec = self._view.spec(unit)
+        if spec is None or not self._view.is_member:
             # Not annotated any more, or no cluster: nothing can depend on it elsewhere.
             self._barriers.raise_(unit, client)
             return
-        if (not request.job and self._desk.seen(unit).is_gone) or self._undoes_nothing(request):
+        if (not request.job and self._view.seen(unit).is_gone) or self._undoes_nothing(request):
             # It ended by itself, and only its hold is cleared away: who could go on without it does so.
-            self._desk.put(Reply(client=client, status=ExitStatus.SUCCESS))
+            self._view.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
-        is_wish = request.job == "stop" and not request.is_masked and not is_ours
-        is_wish = is_wish and hold_of(unit) not in self._said
-        is_first = self._initiative.is_first(request)
-        if is_wish and spec.is_exclusive and self._is_said_here(unit, is_first=is_first):
-            self._asking[client] = (unit, Usec(self._desk.now + COMMIT_USEC))
-            self._commit(unit, self._desk.row(unit).revision, self._answered(client, unit))
+        is_user_stop = request.job == "stop" and not request.is_masked and not is_ours
+        is_user_stop = is_user_stop and hold_of(unit) not in self._said
+        is_first = self._origin.is_first(request)
+        if is_user_stop and spec.is_exclusive and self._is_said_here(unit, is_first=is_first):
+            self._asking[client] = (unit, Usec(self._view.now + COMMIT_USEC))
+            self._commit(unit, self._view.row(unit).revision, self._answered(client, unit))
         else:
-            if request.is_restart or self._judge.is_stopped_by_a_dependency(unit):
-                self._ends.expect(unit)
+            if request.is_restart or self._start_check.is_stopped_by_a_dependency(unit):
+                self._exit_reporter.expect(unit)
             if request.is_restart:
-                self._along.note(request)
+                self._restart_deps.note(request)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
-    def _undoes_nothing(self, request: ReleaseHold) -> bool:
+    def _undoes_nothing(self, request: HoldRequest) -> bool:
         """Whether it is the stop of an instance that stays done: who went down with it would come back."""
-        desk, row = self._desk, self._desk.row(request.unit)
-        is_done = row.is_done and row.is_done_on(desk.me) and desk.seen(request.unit).is_still
+        view, row = self._view, self._view.row(request.unit)
+        is_done = row.is_done and row.is_done_on(view.me) and view.seen(request.unit).is_still
         return request.job == "stop" and is_done
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
@@ -192,35 +194,35 @@ class Holds:
 
         A start of the keeper's that leaves nothing behind is told by the unit's release.
         """
-        self._dues.job_dropped(unit)
-        self._initiative.job_dropped(unit)
+        self._pending_starts.job_dropped(unit)
+        self._origin.job_dropped(unit)
         is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
-        if is_said and not self._desk.is_own_stop(unit):
-            self._keeper.replaced[unit] = Usec(self._desk.now + COMMIT_USEC)
-        is_told = self._keeper.is_starting(unit) and self._desk.seen(unit).is_still
-        grant, spec = self._desk.grant(unit), self._desk.spec(unit)
+        if is_said and not self._view.is_own_stop(unit):
+            self._exclusive.replaced[unit] = Usec(self._view.now + COMMIT_USEC)
+        is_told = self._exclusive.is_starting(unit) and self._view.seen(unit).is_still
+        grant, spec = self._view.grant(unit), self._view.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_told:
-            told = Interruption(unit=unit, node=self._desk.me, epoch=grant.epoch, has_failed=True)
+            told = UnitExited(unit=unit, node=self._view.me, epoch=grant.epoch, has_failed=True)
             self._proposals.put(told, lambda _: None)
 
     def _is_ours(self, unit: UnitName) -> bool:
         """Whether this node stops a unit of its own accord."""
-        return self._desk.is_own_stop(unit) or self._desk.yields(unit)
+        return self._view.is_own_stop(unit) or self._view.yields(unit)
 
     def _is_said_here(self, unit: UnitName, *, is_first: bool = False) -> bool:
         """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown.
 
         ``is_first`` says that it had begun before the cluster did anything (engine.jobs.stop).
         """
-        row = self._desk.row(unit)
-        if self._desk.is_stopping or self._desk.is_leaving or row.desired is Desired.STOPPED:
+        row = self._view.row(unit)
+        if self._view.is_stopping or self._view.is_leaving or row.desired is Desired.STOPPED:
             return False
-        has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._desk.me
-        if row.grant_on(self._desk.me) is None and not has_ended_here:
+        has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._view.me
+        if row.grant_on(self._view.me) is None and not has_ended_here:
             return False  # it is not this node's to stop
-        grant = self._desk.grant(unit)
+        grant = self._view.grant(unit)
         is_moved = grant is not None and grant.is_revoked
-        return is_first or not (is_moved or self._judge.is_stopped_by_a_dependency(unit))
+        return is_first or not (is_moved or self._start_check.is_stopped_by_a_dependency(unit))
 
     def _answered(self, client: int, unit: UnitName) -> Callable[[], None]:
         def answered() -> None:
@@ -233,40 +235,40 @@ class Holds:
         def settled(change: Change | None) -> None:
             if not self._is_over(hold_of(unit)):
                 self._said[hold_of(unit)] = None
-                self._memos.leave(hold_of(unit), Memo(is_said=True))
+                self._saved.leave(hold_of(unit), SavedState(is_said=True))
             answered()
-            was_late = self._keeper.only_here.pop(unit, None) is not None
-            if change is None or (change.refusal and (was_late or self._desk.row(unit).is_wanted)):
+            was_late = self._exclusive.only_here.pop(unit, None) is not None
+            if change is None or (change.refusal and (was_late or self._view.row(unit).is_wanted)):
                 why = change.refusal if change is not None else "no quorum for too long"
                 text = f"The stop of '{unit}' was dropped: {why}."
-                self._desk.report(MessageId.WISH_DROPPED, PRIORITY_WARNING, text, unit)
-            self._keeper.forgive(unit)  # also if it counts: the next word may come in the same breath
+                self._view.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
+            self._exclusive.forgive(unit)  # also if it counts: the next word may come in the same breath
 
         # With a revision always: what somebody else said meanwhile is newer than this stop.
-        wish = Wish(unit=unit, desired=Desired.STOPPED, node=self._desk.me, revision=revision)
-        self._proposals.put(wish, settled, patience=Usec(86400 * USEC_PER_SEC))
+        set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)
+        self._proposals.put(set_desired, settled, timeout_usec=Usec(86400 * USEC_PER_SEC))
 
     def tick(self) -> None:
         """Let go of what could not be committed in time."""
-        for unit in [unit for unit, until in self._keeper.replaced.items() if until <= self._desk.now]:
-            del self._keeper.replaced[unit]
-            self._desk.touch([unit])
+        for unit in [unit for unit, until in self._exclusive.replaced.items() if until <= self._view.now]:
+            del self._exclusive.replaced[unit]
+            self._view.touch([unit])
         for client, (request, until, is_ours) in list(self._early.items()):
-            if until > self._desk.now:
+            if until > self._view.now:
                 continue
-            if self._desk.are_units_read or self._desk.yields(request.unit):
+            if self._view.are_units_read or self._view.yields(request.unit):
                 del self._early[client]
                 self._judge_stop(client, request, is_ours=is_ours)
             else:  # what depends on it here is not known yet; PID 1 limits the wait
-                self._early[client] = (request, Usec(self._desk.now + COMMIT_USEC), is_ours)
-        self._let_go([client for client, (_, until) in self._asking.items() if until <= self._desk.now])
+                self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
+        self._let_go([client for client, (_, until) in self._asking.items() if until <= self._view.now])
 
     def _let_go(self, clients: list[int]) -> None:
         for client in clients:
             unit, _ = self._asking.pop(client)
-            self._keeper.only_here[unit] = self._desk.row(unit).revision
+            self._exclusive.only_here[unit] = self._view.row(unit).revision
             text = f"Stopping '{unit}' on this node only: the log did not accept the wish in time."
-            self._desk.report(MessageId.WISH_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
+            self._view.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
             self._barriers.raise_(unit, client)
 
     def gone(self, client: int) -> None:
@@ -274,7 +276,7 @@ class Holds:
         self._asking.pop(client, None)
         self._early.pop(client, None)
         unit = self._barriers.unanswered(client)
-        if unit is not None and not self._desk.seen(unit).is_gone:
+        if unit is not None and not self._view.seen(unit).is_gone:
             text = f"'{unit}' is stopped before what depends on it on other nodes was down."
-            self._desk.report(MessageId.BARRIER_TIMED_OUT, PRIORITY_WARNING, text, unit)
-            self._proposals.put(Alarm(node=self._desk.me, unit=unit, text=text), lambda _: None)
+            self._view.report(MessageId.BARRIER_TIMED_OUT, PRIORITY_WARNING, text, unit)
+            self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)

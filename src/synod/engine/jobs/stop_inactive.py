@@ -14,38 +14,43 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import EPOCH_NONE, Desk
-from synod.engine.dependencies.stop_barrier import Barriers
-from synod.engine.units.exclusive import Keeper
-from synod.model.saved_state import BLANK, Memo
-from synod.model.unit_state import DRAIN, due_of
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import EPOCH_NONE, NodeView
+from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.units.exclusive import ExclusiveController
+from synod.model.saved_state import BLANK, SavedState
+from synod.model.unit_state import DRAIN, pending_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long a unit that has not run here waits without a target: most starts are over before."""
 
 
-class Dues:
+class PendingStarts:
     """The units of this node that the cluster will start when it can."""
 
     def __init__(
-        self, desk: Desk, barriers: Barriers, keeper: Keeper, proposals: Proposals, memos: Memos
+        self,
+        view: NodeView,
+        barriers: StopBarriers,
+        exclusive: ExclusiveController,
+        proposals: Proposals,
+        saved: SavedStates,
     ) -> None:
-        self._desk = desk
+        self._view = view
         self._barriers = barriers
-        self._keeper = keeper
+        self._exclusive = exclusive
         self._proposals = proposals
-        self._memos = memos
+        self._saved = saved
         self._later: dict[UnitName, Usec] = {}
         """When units get their targets, the earliest first."""
-        self._rising: dict[UnitName, Memo] = {}
+        self._rising: dict[UnitName, SavedState] = {}
         """Targets that were asked for, with what they will stand for."""
         self._refused: dict[UnitName, None] = {}
         """Those of ``_later`` whose target did not come up."""
         self._falling: dict[UnitName, None] = {}
         self._heard: dict[UnitName, bool] = {}
         """Stops of exclusive units, and whether their wishes are on the way into the log."""
-        keeper.undecided.append(self._heard)
+        exclusive.undecided.append(self._heard)
 
     @property
     def deadline(self) -> Usec | None:
@@ -54,148 +59,150 @@ class Dues:
 
     def tick(self) -> None:
         """Start the targets of those that still wait."""
-        while (first := self.deadline) is not None and first <= self._desk.now:
+        while (first := self.deadline) is not None and first <= self._view.now:
             unit = next(iter(self._later))
             self._raise(unit, self._due(unit))
 
-    def look(self, units: Iterable[UnitName]) -> None:
+    def reconcile(self, units: Iterable[UnitName]) -> None:
         """Hear of stops before the keeper starts these units, and keep their targets in line."""
-        for unit in units if self._desk.are_units_read else ():
+        for unit in units if self._view.are_units_read else ():
             if unit not in self._heard and not self._can_wait(unit):
                 self._look_at(unit)
 
     def _can_wait(self, unit: UnitName) -> bool:
         """Whether a unit has no target, and gets none now: so it is at nearly every look during a start."""
-        desk, target = self._desk, due_of(unit)
-        if unit in self._rising or unit in self._barriers.paused or target in desk.awake:
+        view, target = self._view, pending_of(unit)
+        if unit in self._rising or unit in self._barriers.paused or target in view.awake:
             return False
-        if self._memos.of(target).is_owed:
+        if self._saved.of(target).is_owed:
             return False
-        is_known = unit in self._later or unit in desk.awake
-        return is_known or (desk.is_exclusive(unit) and desk.grant(unit) is None)
+        is_known = unit in self._later or unit in view.awake
+        return is_known or (view.is_exclusive(unit) and view.grant(unit) is None)
 
     def _look_at(self, unit: UnitName) -> None:
-        desk, target = self._desk, due_of(unit)
+        view, target = self._view, pending_of(unit)
         is_kept = self._is_at_its_gate(unit)
-        if self._proposals.wished(unit) is not None or not (is_kept or self._is_untouched(unit)):
+        if self._proposals.proposed_state(unit) is not None or not (is_kept or self._is_untouched(unit)):
             self._forget(unit)
-        is_listening = self._memos.of(target).is_owed
-        if is_listening and desk.seen(target).is_gone:
+        is_listening = self._saved.of(target).is_owed
+        if is_listening and view.seen(target).is_gone:
             self._hear(unit)
-        elif desk.is_settled and not (is_listening and is_kept):
+        elif view.is_settled and not (is_listening and is_kept):
             self._follow(unit, self._due(unit))
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a start was cancelled, of which there may have been no news."""
-        if self._is_felled(unit):
+        if self._is_stop_propagated(unit):
             self._forget(unit)
 
     def _is_at_its_gate(self, unit: UnitName) -> bool:
         """Whether somebody's start of a unit waits that has said nothing new; a wish would go with it."""
-        desk, seen = self._desk, self._desk.seen(unit)
-        is_waiting = seen.is_down and seen.job == "start" and unit not in desk.gates
-        is_same = self._memos.of(due_of(unit)).revision == desk.row(unit).revision
-        return is_waiting and is_same and not self._is_felled(unit)
+        view, seen = self._view, self._view.seen(unit)
+        is_waiting = seen.is_down and seen.job == "start" and unit not in view.gates
+        is_same = self._saved.of(pending_of(unit)).revision == view.row(unit).revision
+        return is_waiting and is_same and not self._is_stop_propagated(unit)
 
-    def _is_felled(self, unit: UnitName) -> bool:
+    def _is_stop_propagated(self, unit: UnitName) -> bool:
         """Whether a stop of the cluster's may reach the target: PID 1 carries it through a start job."""
-        desk, spec = self._desk, self._desk.specs.get(unit)
-        if spec is None or desk.is_own_stop(unit):
+        view, spec = self._view, self._view.specs.get(unit)
+        if spec is None or view.is_own_stop(unit):
             return True
-        return self._barriers.felling.may_tell(spec.needed, desk.now)
+        return self._barriers.mirror_stops.may_tell(spec.needed, view.now)
 
     def _forget(self, unit: UnitName) -> None:
         """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""
         if unit not in self._heard:
             self._rising.pop(unit, None)
-            self._memos.leave(due_of(unit), BLANK)
+            self._saved.leave(pending_of(unit), BLANK)
 
     def _is_untouched(self, unit: UnitName) -> bool:
         """Whether a unit is down, and has no job but somebody's stop."""
-        desk, seen = self._desk, self._desk.seen(unit)
+        view, seen = self._view, self._view.seen(unit)
         is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
-        return is_idle and unit in desk.specs and seen.load != "masked" and not desk.is_own_stop(unit)
+        return is_idle and unit in view.specs and seen.load != "masked" and not view.is_own_stop(unit)
 
-    def _due(self, unit: UnitName) -> Memo:
+    def _due(self, unit: UnitName) -> SavedState:
         """Return the word and the grant for which a unit waits here; BLANK when it does not.
 
         A node that yields may have lost the unit to another one, where no stop on this one is to reach it.
         """
-        desk = self._desk
-        if not self._is_untouched(unit) or desk.is_stopping or desk.is_leaving or not desk.is_settled:
+        view = self._view
+        if not self._is_untouched(unit) or view.is_stopping or view.is_leaving or not view.is_settled:
             return BLANK
-        row, grant = desk.row(unit), desk.grant(unit)
-        if not desk.is_exclusive(unit):
-            is_due = self._keeper.everywhere.is_due(unit)
+        row, grant = view.row(unit), view.grant(unit)
+        if not view.is_exclusive(unit):
+            is_due = self._exclusive.per_node.is_due(unit)
         else:
-            is_due = grant is not None and not grant.is_revoked and row.is_wanted and not desk.yields(unit)
-        if not is_due or desk.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
+            is_due = grant is not None and not grant.is_revoked and row.is_wanted and not view.yields(unit)
+        if not is_due or view.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
             return BLANK
         epoch = grant.epoch if grant is not None else EPOCH_NONE
-        return Memo(revision=row.revision, begun=epoch, is_owed=True)
+        return SavedState(revision=row.revision, begun=epoch, is_owed=True)
 
-    def _follow(self, unit: UnitName, due: Memo) -> None:
-        desk, target = self._desk, due_of(unit)
-        if due != self._rising.get(unit, self._memos.of(target)):
+    def _follow(self, unit: UnitName, due: SavedState) -> None:
+        view, target = self._view, pending_of(unit)
+        if due != self._rising.get(unit, self._saved.of(target)):
             self._forget(unit)
         if due == BLANK:
             self._later.pop(unit, None)
             self._refused.pop(unit, None)
             self._lower(unit)
         elif unit in self._rising:
-            if not desk.is_being_started(target):
+            if not view.is_being_started(target):
                 self._note_raised(unit)
-        elif self._memos.of(target).is_owed or unit in self._refused:
+        elif self._saved.of(target).is_owed or unit in self._refused:
             pass
-        elif (unit in self._barriers.paused or desk.seen(target).is_up) and not self._proposals.wished(unit):
+        elif (
+            unit in self._barriers.paused or view.seen(target).is_up
+        ) and not self._proposals.proposed_state(unit):
             self._raise(unit, due)  # beside a wish it is forgotten at every look, and each job brings one
         else:
-            self._later.setdefault(unit, Usec(desk.now + WAIT_USEC))
+            self._later.setdefault(unit, Usec(view.now + WAIT_USEC))
 
-    def _raise(self, unit: UnitName, due: Memo) -> None:
+    def _raise(self, unit: UnitName, due: SavedState) -> None:
         self._later.pop(unit, None)
         self._refused.pop(unit, None)
         if due != BLANK:
             self._rising[unit] = due
             self._falling.pop(unit, None)
-            self._desk.run("start", due_of(unit))
+            self._view.run("start", pending_of(unit))
 
     def _note_raised(self, unit: UnitName) -> None:
-        due, target = self._rising.pop(unit), self._desk.seen(due_of(unit))
+        due, target = self._rising.pop(unit), self._view.seen(pending_of(unit))
         if target.is_up:
-            self._memos.leave(target.unit, due)
+            self._saved.leave(target.unit, due)
         else:
-            self._later[unit], self._refused[unit] = Usec(self._desk.now + WAIT_USEC), None
+            self._later[unit], self._refused[unit] = Usec(self._view.now + WAIT_USEC), None
 
     def _lower(self, unit: UnitName) -> None:
         """Stop a target that stands for nothing, but not in the way of the unit's start."""
-        target = self._desk.seen(due_of(unit))
+        target = self._view.seen(pending_of(unit))
         if not target.is_up:
             self._falling.pop(unit, None)
-        elif unit not in self._falling and not self._desk.is_being_started(unit):
+        elif unit not in self._falling and not self._view.is_being_started(unit):
             self._falling[unit] = None
-            self._desk.run("stop", target.unit)
+            self._view.run("stop", target.unit)
 
     def _hear(self, unit: UnitName) -> None:
-        if self._desk.is_exclusive(unit):
+        if self._view.is_exclusive(unit):
             self._heard[unit] = False
-            self._desk.doubt(unit)  # a start may have followed
-            self._desk.doubt(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
-        elif self._desk.is_settled:
-            if self._memos.of(due_of(unit)).revision == self._desk.row(unit).revision:
-                self._keeper.everywhere.call_off(unit)
+            self._view.doubt(unit)  # a start may have followed
+            self._view.doubt(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
+        elif self._view.is_settled:
+            if self._saved.of(pending_of(unit)).revision == self._view.row(unit).revision:
+                self._exclusive.per_node.cancel(unit)
             self._forget(unit)
 
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:
         """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
-        desk = self._desk
+        view = self._view
         for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
-            seen, was = desk.seen(unit), self._memos.of(due_of(unit))
-            is_stopping = seen.job == "stop" or desk.is_own_stop(unit)
-            is_unread = desk.is_in_doubt(unit) or desk.is_in_doubt(DRAIN) or seen.is_unclear
-            if not desk.is_settled or is_unread or is_stopping:
+            seen, was = view.seen(unit), self._saved.of(pending_of(unit))
+            is_stopping = seen.job == "stop" or view.is_own_stop(unit)
+            is_unread = view.is_in_doubt(unit) or view.is_in_doubt(DRAIN) or seen.is_unclear
+            if not view.is_settled or is_unread or is_stopping:
                 continue
-            if self._due(unit).begun == was.begun != EPOCH_NONE and desk.seen(DRAIN).is_up:
+            if self._due(unit).begun == was.begun != EPOCH_NONE and view.seen(DRAIN).is_up:
                 self._heard[unit] = True
                 yield unit, was.revision
             else:
@@ -205,4 +212,4 @@ class Dues:
         """Note that there is no more to do about a stop."""
         del self._heard[unit]
         self._forget(unit)
-        self._desk.touch([unit])
+        self._view.touch([unit])

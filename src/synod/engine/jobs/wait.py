@@ -6,7 +6,7 @@ ceases to be up for others when its barrier begins, long before it is down: ther
 
 ``synodctl start --wait``: of what runs everywhere it is over when each node has said how it went.
 
-An instance that is inactive again without a deed (``deeds``) may have lacked something there, or have ended
+An instance that is inactive again without a deed (``oneshot_results``) may have lacked something there, or have ended
 while no agent looked: the outcome is unknown, not a failure. The start of what requires it does fail.
 """
 
@@ -15,12 +15,12 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
-from synod.engine.dependencies.start_check import FAILURE_USEC, Judge, Prospect, Verdict
-from synod.engine.jobs.request_state import Waiting
-from synod.engine.jobs.waiters import Lobby
-from synod.engine.protocol.requests import Want
+from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck
+from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.waiters import Waiters
+from synod.engine.protocol.requests import AwaitRequest
 from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, barred
@@ -29,44 +29,44 @@ NEWS_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """By when the log has heard of an instance that is up: its node gathers news for a fifth of that."""
 
 
-class Halts:
+class StopWait:
     """Answers those who wait for a stop that is in the log."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, lobby: Lobby) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, readiness: Readiness, waiters: Waiters) -> None:
+        self._view = view
         self._readiness = readiness
-        self._lobby = lobby
+        self._waiters = waiters
 
     def news_until(self, unit: UnitName) -> Usec:
         """Say by when the log will have heard of an instance that has only just come up."""
-        row = self._desk.row(unit)
+        row = self._view.row(unit)
         is_behind = any(row.observed.get(node) != "active" for node in self._readiness.holders(unit))
-        return Usec(self._desk.now + NEWS_USEC) if is_behind and not self._desk.is_exclusive(unit) else NEVER
+        return Usec(self._view.now + NEWS_USEC) if is_behind and not self._view.is_exclusive(unit) else NEVER
 
-    def look_at(self, one: Waiting) -> None:
+    def reconcile_request(self, one: PendingRequest) -> None:
         """End the wait for a stop that is over, or that a later start has taken the place of."""
-        row, nodes = self._desk.row(one.unit), self._desk.state.nodes
+        row, nodes = self._view.row(one.unit), self._view.state.nodes
         left = self._left(row)
         lost = [name for name in left if nodes[name].state in (NodeState.LOST, NodeState.FENCED)]
         if row.desired is Desired.STARTED:
             self._end_overtaken(one, row)
         elif left != lost or row.grants:
             where = [*left, *(grant.node for grant in row.grants.values())]
-            self._lobby.show(one, f"{one.unit} is not down on {', '.join(where)} yet")
+            self._waiters.show(one, f"{one.unit} is not down on {', '.join(where)} yet")
         elif (user := self._user(one.unit)) is not None:
-            self._lobby.show(one, f"{user}, which needs {one.unit}, is not down yet")
-        elif self._readiness.is_up(one.unit) or self._desk.now < one.news_until:
+            self._waiters.show(one, f"{user}, which needs {one.unit}, is not down yet")
+        elif self._readiness.is_up(one.unit) or self._view.now < one.news_until:
             return
         elif lost:
             cure = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
             text = f"{one.unit} may still run on {', '.join(lost)}, from where nothing is heard; {cure}"
-            self._lobby.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
+            self._waiters.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
         else:
-            self._lobby.end(one, ExitStatus.SUCCESS, "")
+            self._waiters.end(one, ExitStatus.SUCCESS, "")
 
     def _left(self, row: Row) -> list[NodeName]:
         """List the nodes on which an instance without a grant may run."""
-        spec, nodes = row.spec, self._desk.state.nodes
+        spec, nodes = row.spec, self._view.state.nodes
         if spec is None or spec.is_exclusive:
             return sorted(row.found)
         # A node may be lost before it has told of a start.
@@ -76,86 +76,94 @@ class Halts:
 
     def _user(self, unit: UnitName) -> UnitName | None:
         """Name something that runs, needs a unit, and had run on after its end."""
-        desk = self._desk
-        users = map(desk.row, desk.state.edges.needed_by.get(unit, ()))
-        held = (row for row in users if desk.holder(row.unit) == unit)
+        view = self._view
+        users = map(view.row, view.state.edges.needed_by.get(unit, ()))
+        held = (row for row in users if view.holder(row.unit) == unit)
         running = (row.unit for row in held if row.is_seen_up or "deactivating" in row.observed.values())
         return next(running, None)
 
-    def _end_overtaken(self, one: Waiting, row: Row) -> None:
+    def _end_overtaken(self, one: PendingRequest, row: Row) -> None:
         is_new = all(grant.epoch >= one.revision for grant in row.grants.values())
-        if is_new and self._desk.is_exclusive(one.unit):
-            return self._lobby.end(one, ExitStatus.SUCCESS, "")  # it was down in between
-        upholders = " or ".join(self._desk.state.edges.upheld_by.get(one.unit, ()))
+        if is_new and self._view.is_exclusive(one.unit):
+            return self._waiters.end(one, ExitStatus.SUCCESS, "")  # it was down in between
+        upholders = " or ".join(self._view.state.edges.upheld_by.get(one.unit, ()))
         is_upheld = upholders and row.revision == one.revision  # by the very entry of the stop
         why = f"{upholders} upholds it" if is_upheld else "it was started again"
-        return self._lobby.end(one, ExitStatus.FAILURE, f"the stop of {one.unit} was cancelled: {why}")
+        return self._waiters.end(one, ExitStatus.FAILURE, f"the stop of {one.unit} was cancelled: {why}")
 
 
-class Launches:
+class StartWait:
     """Answers synodctl start, and tells an await when no instance is coming."""
 
-    def __init__(self, desk: Desk, readiness: Readiness, judge: Judge, lobby: Lobby) -> None:
-        self._desk = desk
+    def __init__(
+        self, view: NodeView, readiness: Readiness, start_check: StartCheck, waiters: Waiters
+    ) -> None:
+        self._view = view
         self._readiness = readiness
-        self._judge = judge
-        self._lobby = lobby
+        self._start_check = start_check
+        self._waiters = waiters
 
-    def look_at(self, one: Waiting, verdict: Verdict) -> None:
+    def reconcile_request(self, one: PendingRequest, result: CheckResult) -> None:
         """End the wait for a start that is not hopeless, or say what it is for."""
-        row = self._desk.row(one.unit)
+        row = self._view.row(one.unit)
         missing = self._missing(row)
         if missing and all(map(row.is_done_on, missing)):
-            self._lobby.end(one, ExitStatus.SUCCESS, _deeds(row, missing))
+            self._waiters.end(one, ExitStatus.SUCCESS, _oneshot_results(row, missing))
         elif self.is_over(one):
             self._end(one, row, [name for name in missing if not row.is_done_on(name)])
-        elif verdict.prospect is Prospect.WAITING:
-            self._lobby.show(one, verdict.text)
+        elif result.outlook is Outlook.WAITING:
+            self._waiters.show(one, result.text)
         elif missing:
-            self._lobby.show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
+            self._waiters.show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
         else:
-            self._lobby.end(one, ExitStatus.SUCCESS, "")
+            self._waiters.end(one, ExitStatus.SUCCESS, "")
 
     def _missing(self, row: Row) -> list[NodeName]:
         """List the nodes without the instance that is wanted there; none for an exclusive unit."""
         if row.spec is None or row.spec.is_exclusive:
             return []
-        holders, nodes = self._readiness.holders(row.unit), self._desk.state.nodes
+        holders, nodes = self._readiness.holders(row.unit), self._view.state.nodes
         return [
             name
             for name in sorted(row.reports)
             if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
         ]
 
-    def is_over(self, one: Waiting) -> bool:
+    def is_over(self, one: PendingRequest) -> bool:
         """Whether no further instance will come up. An end has to stand: it may be of the run before."""
-        row, now = self._desk.row(one.unit), self._desk.now
+        row, now = self._view.row(one.unit), self._view.now
         missing = self._missing(row)
         have_ended = bool(missing) and all(map(row.has_ended_on, missing))
-        if not have_ended or self._judge.hindrance(one.unit) is not None or self._judge.has_rival(one.unit):
+        if (
+            not have_ended
+            or self._start_check.blocker(one.unit) is not None
+            or self._start_check.has_conflict(one.unit)
+        ):
             one.ended_at = NEVER
             return False
         one.ended_at = one.ended_at or now
         return one.ended_at + FAILURE_USEC <= now
 
-    def is_stalled(self, one: Waiting, verdict: Verdict) -> bool:
+    def is_stalled(self, one: PendingRequest, result: CheckResult) -> bool:
         """Whether a provider has ended on all nodes without serving; that has to stand, too."""
-        is_own = verdict.stalled == one.unit and not isinstance(one.request, Want)  # which is about to start
-        one.stalled_at = (one.stalled_at or self._desk.now) if verdict.stalled and not is_own else NEVER
-        return one.stalled_at != NEVER and one.stalled_at + FAILURE_USEC <= self._desk.now
+        is_own = result.stalled == one.unit and not isinstance(
+            one.request, AwaitRequest
+        )  # which is about to start
+        one.stalled_at = (one.stalled_at or self._view.now) if result.stalled and not is_own else NEVER
+        return one.stalled_at != NEVER and one.stalled_at + FAILURE_USEC <= self._view.now
 
-    def _end(self, one: Waiting, row: Row, missing: list[NodeName]) -> None:
+    def _end(self, one: PendingRequest, row: Row, missing: list[NodeName]) -> None:
         """Say what has become of the instances that are not up."""
         if failed := [name for name in missing if row.observed[name] == "failed"]:
             text = f"{one.unit} has failed on {', '.join(failed)}; the journal there says why"
-            self._lobby.end(one, ExitStatus.FAILURE, text)
+            self._waiters.end(one, ExitStatus.FAILURE, text)
         else:
             text = f"{one.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
-            self._lobby.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
+            self._waiters.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
 
 
-def _deeds(row: Row, nodes: list[NodeName]) -> str:
-    ran = ", ".join(name for name in nodes if not row.deeds[name].was_skipped)
-    skipped = ", ".join(name for name in nodes if row.deeds[name].was_skipped)
+def _oneshot_results(row: Row, nodes: list[NodeName]) -> str:
+    ran = ", ".join(name for name in nodes if not row.oneshot_results[name].was_skipped)
+    skipped = ", ".join(name for name in nodes if row.oneshot_results[name].was_skipped)
     told = (ran and f"ran, and has ended on {ran}", skipped and f"was skipped for a condition on {skipped}")
     return f"{row.unit} {'; it '.join(filter(None, told))}"

@@ -10,13 +10,13 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, Usec
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import NEWS_USEC
 from synod.engine.dependencies.mirrors import Mirrors
-from synod.engine.jobs.request_state import Waiting
+from synod.engine.jobs.request_state import PendingRequest
 from synod.engine.jobs.resume import Resumption
 from synod.engine.protocol.effects import Reply, ShowStatus, TurnAway
-from synod.engine.protocol.requests import Place, Want
+from synod.engine.protocol.requests import AwaitRequest, GateRequest
 from synod.engine.units.exclusive import PRIORITY_WARNING
 
 PRIORITY_INFO: Final = 6
@@ -26,69 +26,69 @@ each costs PID 1 a message, and most starts are over sooner.
 """
 
 
-class Lobby:
+class Waiters:
     """Who waits, from the question to the answer."""
 
-    def __init__(self, desk: Desk, mirrors: Mirrors, resumption: Resumption) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, mirrors: Mirrors, resumption: Resumption) -> None:
+        self._view = view
         self._mirrors = mirrors
         self._resumption = resumption
-        self.waiting: Final[dict[int, Waiting]] = {}
+        self.waiting: Final[dict[int, PendingRequest]] = {}
         """By the number of the client, in the order in which they have asked."""
         self._refused: dict[UnitName, Usec] = {}
         """When the last await of each provider has failed, if none has asked since."""
 
-    def enter(self, one: Waiting) -> None:
+    def enter(self, one: PendingRequest) -> None:
         """Let a client wait."""
-        one.tell_at = Usec(self._desk.now + STATUS_USEC)
+        one.tell_at = Usec(self._view.now + STATUS_USEC)
         self.waiting[one.client] = one
-        if isinstance(one.request, Want):
+        if isinstance(one.request, AwaitRequest):
             self._refused.pop(one.unit, None)
             self._mirrors.awaited[one.unit] = self._mirrors.awaited.get(one.unit, 0) + 1
-            self._desk.touch([one.unit])
-        elif isinstance(one.request, Place):
+            self._view.touch([one.unit])
+        elif isinstance(one.request, GateRequest):
             self._mirrors.gated[one.unit] = self._mirrors.gated.get(one.unit, 0) + 1
 
-    def show(self, one: Waiting, text: str) -> None:
+    def show(self, one: PendingRequest, text: str) -> None:
         """Say what a client waits for, unless it was told something a moment ago."""
         one.shown = text
-        if one.told != text and one.tell_at <= self._desk.now:
-            one.told, one.tell_at = text, Usec(self._desk.now + STATUS_USEC)
-            self._desk.put(ShowStatus(client=one.client, text=text))
+        if one.told != text and one.tell_at <= self._view.now:
+            one.told, one.tell_at = text, Usec(self._view.now + STATUS_USEC)
+            self._view.put(ShowStatus(client=one.client, text=text))
 
-    def end_away(self, one: Waiting, text: str) -> None:
+    def end_away(self, one: PendingRequest, text: str) -> None:
         """Answer a start that another node has made."""
-        if isinstance(one.request, Place):
-            self._desk.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
-            self._desk.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
+        if isinstance(one.request, GateRequest):
+            self._view.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
+            self._view.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
         self.end(one, ExitStatus.SUCCESS, text)
 
-    def end(self, one: Waiting, status: ExitStatus, text: str) -> None:
+    def end(self, one: PendingRequest, status: ExitStatus, text: str) -> None:
         """Give a client that waits its answer."""
         self._forget(one)
-        if status and isinstance(one.request, Place | Want):
-            self._desk.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
-        if status == ExitStatus.FAILURE and isinstance(one.request, Place):
-            self._desk.put(TurnAway(unit=one.unit, text=text))
+        if status and isinstance(one.request, GateRequest | AwaitRequest):
+            self._view.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
+        if status == ExitStatus.FAILURE and isinstance(one.request, GateRequest):
+            self._view.put(TurnAway(unit=one.unit, text=text))
         self.reply(one.client, status, text)
-        if status and isinstance(one.request, Want):
-            self._end_dependants(one.unit, status, text)
+        if status and isinstance(one.request, AwaitRequest):
+            self._end_dependents(one.unit, status, text)
 
-    def _end_dependants(self, provider: UnitName, status: ExitStatus, text: str) -> None:
+    def _end_dependents(self, provider: UnitName, status: ExitStatus, text: str) -> None:
         """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
-        self._refused[provider] = self._desk.now
+        self._refused[provider] = self._view.now
         for one in list(self.waiting.values()):
-            if isinstance(one.request, Place) and provider in self._fatal(one.unit):
+            if isinstance(one.request, GateRequest) and provider in self._fatal(one.unit):
                 self.end(one, status, f"{one.unit} requires {provider}: {text}")
 
-    def has_lost_an_await(self, one: Waiting) -> bool:
+    def has_lost_an_await(self, one: PendingRequest) -> bool:
         """Whether a start ends for an await that failed while the question of its gate was on its way."""
         ends = map(self._refused.get, self._fatal(one.unit))
         return any(end is not None and end + NEWS_USEC > one.asked_at for end in ends)
 
     def _fatal(self, unit: UnitName) -> tuple[UnitName, ...]:
         """Name the providers with whose awaits the start of a unit fails, by this node's drop-in."""
-        spec = self._desk.specs.get(unit)
+        spec = self._view.specs.get(unit)
         if spec is None:
             return ()
         return spec.binds_to if spec.is_exclusive else (*spec.requires, *spec.binds_to)
@@ -100,17 +100,19 @@ class Lobby:
             self._forget(one)
         return one is not None
 
-    def _forget(self, one: Waiting) -> None:
+    def _forget(self, one: PendingRequest) -> None:
         self._resumption.forget(one)
-        if self.waiting.pop(one.client, None) is None or not isinstance(one.request, Place | Want):
+        if self.waiting.pop(one.client, None) is None or not isinstance(
+            one.request, GateRequest | AwaitRequest
+        ):
             return
-        counts = self._mirrors.awaited if isinstance(one.request, Want) else self._mirrors.gated
+        counts = self._mirrors.awaited if isinstance(one.request, AwaitRequest) else self._mirrors.gated
         counts[one.unit] -= 1
         if not counts[one.unit]:
             del counts[one.unit]
-        if isinstance(one.request, Want):
-            self._desk.touch([one.unit])
+        if isinstance(one.request, AwaitRequest):
+            self._view.touch([one.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:
         """Answer a client, whether it has waited or not."""
-        self._desk.put(Reply(client=client, status=status, text=text))
+        self._view.put(Reply(client=client, status=status, text=text))

@@ -14,7 +14,7 @@ from synod.base.usec import Usec
 from synod.engine.protocol.messages import Direct, Relay
 from synod.log.protocol.effects import Ask, Persist
 from synod.log.protocol.messages import Message
-from synod.model.saved_state import Memo
+from synod.model.saved_state import SavedState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,10 +62,10 @@ class Prepare:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Look:
+class RefreshUnit:
     """Read a unit, after the effects before this one and in order with its news; Looked follows."""
 
-    look: int
+    refresh_id: int
     unit: UnitName
 
 
@@ -116,11 +116,11 @@ class UnmarkStop:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class WriteMemo:
+class WriteSavedState:
     """Remember something of a unit, over a restart of the agent."""
 
     unit: UnitName
-    memo: Memo
+    saved_state: SavedState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -182,14 +182,14 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FeedFuse:
+class PingWatchdog:
     """Put off the reset of this machine to ``until``, and no further: its lease was renewed."""
 
     until: Usec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Reincarnated:
+class WriteIncarnation:
     """Remember, until the next boot, which incarnation this node is."""
 
     boot: str
@@ -232,14 +232,14 @@ Effect = (
     | Disconnect
     | RunJob
     | Prepare
-    | Look
+    | RefreshUnit
     | WriteGrant
     | RemoveGrant
     | WriteUp
     | RemoveUp
     | MarkStop
     | UnmarkStop
-    | WriteMemo
+    | WriteSavedState
     | WriteLease
     | RemoveLease
     | Reply
@@ -247,8 +247,8 @@ Effect = (
     | ShowStatus
     | Extend
     | Report
-    | FeedFuse
-    | Reincarnated
+    | PingWatchdog
+    | WriteIncarnation
     | Fence
     | Left
     | LogClosed

@@ -49,7 +49,7 @@ class PeerLost:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PeerThought:
+class PeerStatusChanged:
     """What gossip thinks of a peer changed: an opinion of several nodes, never a proof."""
 
     peer: NodeName
@@ -58,7 +58,7 @@ class PeerThought:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PeerVouched:
+class PeerAnsweredProbe:
     """A peer whose stream is lost answered a datagram that was sent since, itself or by way of another."""
 
     peer: NodeName
@@ -73,7 +73,7 @@ class PeerFacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class StoodStill:
+class NodeStalled:
     """This node did not run when it should have; whom it missed meanwhile may be well."""
 
     span: Usec
@@ -109,17 +109,17 @@ class PersistFailed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnitSeen:
+class UnitObserved:
     """A watched unit changed, or was read for the first time."""
 
     unit: LocalUnit
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Looked:
+class UnitRefreshed:
     """A unit as it was read after a Look effect."""
 
-    look: int
+    refresh_id: int
     unit: LocalUnit
 
 
@@ -197,7 +197,7 @@ class ShutdownBegun:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Asked:
+class RequestReceived:
     """A local client asks; it is answered by exactly one Reply with its number."""
 
     client: int
@@ -216,17 +216,17 @@ Event = (
     | Received
     | PeerConnected
     | PeerLost
-    | PeerThought
-    | PeerVouched
+    | PeerStatusChanged
+    | PeerAnsweredProbe
     | PeerFacts
-    | StoodStill
+    | NodeStalled
     | OwnLinkChanged
     | Persisted
     | SnapshotPersisted
     | PersistFailed
     | Answered
-    | UnitSeen
-    | Looked
+    | UnitObserved
+    | UnitRefreshed
     | JobDone
     | SpecsLoaded
     | DevicesLoaded
@@ -234,7 +234,7 @@ Event = (
     | FenceReported
     | BootOver
     | ShutdownBegun
-    | Asked
+    | RequestReceived
     | ClientGone
     | GateQueued
     | JobDropped

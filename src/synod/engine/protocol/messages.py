@@ -2,7 +2,7 @@
 """What agents tell each other directly: readiness, barriers and orders (safety section 5).
 
 None of it is a decision. Readiness travels past the ordered log, so that no commit lies between a provider's
-being up and its dependant's start; the log hears of it afterwards.
+being up and its dependent's start; the log hears of it afterwards.
 """
 
 from dataclasses import dataclass
@@ -41,7 +41,7 @@ class Ready:
     epoch: Epoch
     is_up: bool
     is_stopping: bool
-    """Whether it goes down by a stop or restart job, which Requires= dependants follow; else it crashed."""
+    """Whether it goes down by a stop or restart job, which Requires= dependents follow; else it crashed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,7 +64,7 @@ class BarrierDone:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Order:
+class RemoteJob:
     """Restart or reload a unit that runs on the receiver."""
 
     order: int
@@ -73,7 +73,7 @@ class Order:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OrderDone:
+class RemoteJobDone:
     """What became of an order: a job result of systemd, or why there was no job."""
 
     order: int
@@ -81,7 +81,7 @@ class OrderDone:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Expect:
+class PrefetchHint:
     """The receiver is likely to be granted a unit in a moment; a hint, which may be lost or wrong."""
 
     unit: UnitName
@@ -106,7 +106,7 @@ class LeaseReply:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Hearing:
+class Reachability:
     """Whether the sender hears a node: the leader believes no silence that somebody contradicts."""
 
     node: NodeName
@@ -133,11 +133,11 @@ class FenceDone:
     text: str
 
 
-Passable = Announce | Ready | Barrier | BarrierDone | Order | OrderDone
+Passable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone
 """What may go by way of another node."""
-Safety = LeaseRequest | LeaseReply | Hearing | FenceOrder | FenceDone
+Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone
 """What a takeover hangs on."""
-Direct = Passable | Safety | Expect
+Direct = Passable | Safety | PrefetchHint
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,11 +5,11 @@ from dataclasses import dataclass
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
-from synod.model.commands import RoleWish, TicketVerb
+from synod.model.commands import RequestedRole, TicketVerb
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class GateRequest:
     """synod-gate@: may the unit start here? Else start it where it belongs, and wait.
 
     ``job`` is the type of the unit's own job at this moment: a gate outlives the start that brought it.
@@ -20,14 +20,14 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Want:
+class AwaitRequest:
     """synod-await@: wait until the provider is up."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ReleaseHold:
+class HoldRequest:
     """synod-hold@ stops: may the unit go down? ``job`` is the type of the unit's own job at this moment.
 
     Whoever asks has told the node of the hold before, by a read that is not older than the question.
@@ -66,7 +66,7 @@ class Unmanage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FoundCluster:
+class InitRequest:
     """``synodctl init``."""
 
     cluster: str
@@ -94,7 +94,7 @@ class Admit:
     address: str
     port: int
     fingerprint: str
-    role: RoleWish
+    role: RequestedRole
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -169,7 +169,7 @@ class ConfirmOff:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SayAttribute:
+class AttributeRequest:
     """``synodctl set-attribute NODE NAME VALUE``; an empty value takes the attribute away."""
 
     node: NodeName
@@ -178,7 +178,7 @@ class SayAttribute:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SayTicket:
+class TicketRequest:
     """``synodctl ticket VERB NAME``, and when it was said, since 1970."""
 
     ticket: str
@@ -194,7 +194,7 @@ class PauseAll:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SayProperty:
+class PropertyRequest:
     """``synodctl set-property NAME=VALUE``; an empty value resets it."""
 
     name: str
@@ -209,13 +209,13 @@ class MoveLog:
 
 
 Request = (
-    Place
-    | Want
-    | ReleaseHold
+    GateRequest
+    | AwaitRequest
+    | HoldRequest
     | PassReload
     | LeaveForShutdown
     | Unmanage
-    | FoundCluster
+    | InitRequest
     | KeepToken
     | Admit
     | StartUnits
@@ -227,9 +227,9 @@ Request = (
     | Leave
     | Remove
     | ConfirmOff
-    | SayAttribute
-    | SayTicket
+    | AttributeRequest
+    | TicketRequest
     | PauseAll
-    | SayProperty
+    | PropertyRequest
     | MoveLog
 )

@@ -14,53 +14,55 @@ from synod.base.ids import Epoch, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import EPOCH_NONE, Desk
-from synod.engine.dependencies.publisher import Exports
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import EPOCH_NONE, NodeView
+from synod.engine.dependencies.publisher import Publisher
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import Prepare
-from synod.engine.units.exclusive_state import Course, inherited
-from synod.engine.units.gates import Gates, Turns
-from synod.engine.units.per_node import Everywhere
-from synod.engine.units.rogue import Strays
+from synod.engine.units.exclusive_state import ExclusiveRun, inherited
+from synod.engine.units.gates import Gates, StartLocks
+from synod.engine.units.per_node import PerNodeController
+from synod.engine.units.rogue import RogueInstances
 from synod.model import adoption
-from synod.model.commands import Desired, Ending, Release
+from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Grant
-from synod.model.saved_state import Memo
+from synod.model.saved_state import SavedState
 from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
 
 PRIORITY_WARNING: Final = 4
 PRIORITY_NOTICE: Final = 5
 
 
-class Keeper:
+class ExclusiveController:
     """Starts, stops and gives back."""
 
     def __init__(
         self,
-        desk: Desk,
-        exports: Exports,
-        barriers: Barriers,
-        judge: Judge,
+        view: NodeView,
+        publisher: Publisher,
+        barriers: StopBarriers,
+        start_check: StartCheck,
         proposals: Proposals,
-        strays: Strays,
-        turns: Turns,
+        rogues: RogueInstances,
+        start_locks: StartLocks,
         tried: dict[UnitName, Epoch],
-        memos: Memos,
+        saved: SavedStates,
     ) -> None:
-        self._desk = desk
-        self._exports = exports
+        self._view = view
+        self._publisher = publisher
         self._barriers = barriers
-        self._judge = judge
+        self._start_check = start_check
         self._proposals = proposals
-        self._strays = strays
-        self._turns = turns
-        self._memos = memos
-        self._courses = inherited(desk.me, tried, memos.of_subjects)
-        barriers.paused.update({unit: memo.cause for unit, memo in memos.kept.items() if memo.cause})
-        self._gates = Gates(desk, proposals, tried)
-        self.everywhere: Final = Everywhere(desk, self._gates, barriers, judge, memos)
+        self._rogues = rogues
+        self._start_locks = start_locks
+        self._saved = saved
+        self._runs = inherited(view.me, tried, saved.of_subjects)
+        barriers.paused.update(
+            {unit: saved_state.cause for unit, saved_state in saved.kept.items() if saved_state.cause}
+        )
+        self._gates = Gates(view, proposals, tried)
+        self.per_node: Final = PerNodeController(view, self._gates, barriers, start_check, saved)
         self.only_here: dict[UnitName, int] = {}
         """Stops that could not be committed in time, with the revision they were said against."""
         self.replaced: Final[dict[UnitName, Usec]] = {}
@@ -68,100 +70,104 @@ class Keeper:
         self.undecided: Final[list[Container[UnitName]]] = []
         """Starts that may have been called off, from each part that can tell; it touches what it lets go."""
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Bring one unit of this node nearer to what is wanted."""
-        spec = self._desk.spec(unit)
+        spec = self._view.spec(unit)
         if unit in self._barriers.paused and self._is_back(unit):
             del self._barriers.paused[unit]
-        if spec is None or unit not in self._desk.specs:
+        if spec is None or unit not in self._view.specs:
             self._part(unit)
         elif spec.is_exclusive:
             self._look_exclusive(unit)
             self._remember(unit)
         else:
-            self._courses.pop(unit, None)
-            self.everywhere.look(unit)
-        self._exports.look(unit)
+            self._runs.pop(unit, None)
+            self.per_node.reconcile(unit)
+        self._publisher.reconcile(unit)
 
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo of an exclusive unit up to date."""
-        course, known = self._courses.get(unit), self._memos.of(unit)
-        ending = course.ending if course is not None else None
+        run, known = self._runs.get(unit), self._saved.of(unit)
+        ending = run.ending if run is not None else None
         cause = self._barriers.paused.get(unit)
-        is_owed = course.is_unsure if course is not None else unit in self.everywhere.owed
-        begun = course.epoch if course is not None and course.has_begun else EPOCH_NONE
+        is_owed = run.is_unsure if run is not None else unit in self.per_node.owed
+        begun = run.epoch if run is not None and run.has_begun else EPOCH_NONE
         is_new = (cause, is_owed, begun) != (known.cause, known.is_owed, known.begun)
         if is_new or ending is not known.ending:
-            memo = Memo(revision=known.revision, cause=cause, is_owed=is_owed, ending=ending, begun=begun)
-            self._memos.leave(unit, memo)
+            saved_state = SavedState(
+                revision=known.revision, cause=cause, is_owed=is_owed, ending=ending, begun=begun
+            )
+            self._saved.leave(unit, saved_state)
 
     def _is_back(self, unit: UnitName) -> bool:
         """Whether what went down with a provider runs again, whoever has started it."""
-        seen = self._desk.seen(unit)
-        is_going = self._desk.is_own_stop(unit) or self._barriers.paused[unit] in self._barriers.going
-        return not (seen.is_down or seen.is_unclear or is_going) and self._judge.may_start(unit)
+        seen = self._view.seen(unit)
+        is_going = self._view.is_own_stop(unit) or self._barriers.paused[unit] in self._barriers.going
+        return not (seen.is_down or seen.is_unclear or is_going) and self._start_check.may_start(unit)
 
     def _part(self, unit: UnitName) -> None:
         """Let go of a unit that is masked, or not annotated here any more, once nothing of it runs.
 
         Until then it runs under its grant, and under the fuse that goes with it.
         """
-        desk = self._desk
-        if not desk.are_units_read:
+        view = self._view
+        if not view.are_units_read:
             return
         self._gates.close(unit)
-        grant = desk.grant(unit)
+        grant = view.grant(unit)
         if grant is None:
-            self._courses.pop(unit, None)
+            self._runs.pop(unit, None)
             return
-        course = self._course(unit, grant.epoch)
-        if course.is_released or unit not in desk.local:
+        run = self._run(unit, grant.epoch)
+        if run.is_released or unit not in view.local:
             return
-        if desk.must_yield:
-            self._stop(unit, course, desk.seen(unit))
-        if desk.seen(unit).is_gone and course.job is None:
-            self._release(unit, course, Ending.STOPPED, "not annotated here any more")
+        if view.must_yield:
+            self._stop(unit, run, view.seen(unit))
+        if view.seen(unit).is_gone and run.job is None:
+            self._release(unit, run, StopReason.STOPPED, "not annotated here any more")
 
     # Units that need a grant
 
     def _look_exclusive(self, unit: UnitName) -> None:
-        grant, seen = self._desk.grant(unit), self._desk.seen(unit)
+        grant, seen = self._view.grant(unit), self._view.seen(unit)
         if grant is None:
             self._gates.close(unit)
-            self._courses.pop(unit, None)
-            self._strays.look(unit, seen)
+            self._runs.pop(unit, None)
+            self._rogues.reconcile(unit, seen)
             return
-        self._strays.forget(unit)
-        course = self._course(unit, grant.epoch)
-        if course.is_released:
+        self._rogues.forget(unit)
+        run = self._run(unit, grant.epoch)
+        if run.is_released:
             return
         self._end_turn(unit, grant, seen)
         if self._is_unwanted(unit, grant):
-            self._take_down(unit, course, seen)
-        elif self._desk.yields(unit) or self._judge.is_held(unit):
+            self._take_down(unit, run, seen)
+        elif self._view.yields(unit) or self._start_check.is_held(unit):
             # The grant is kept: the lease may come back before somebody else may have it, and so may the
             # unit that this one went down with.
-            self._stop(unit, course, seen)
-        elif not seen.is_gone or course.job is not None:
-            self._accompany(unit, grant, course, seen)
+            self._stop(unit, run, seen)
+        elif not seen.is_gone or run.job is not None:
+            self._accompany(unit, grant, run, seen)
         elif seen.load == "masked":
             self._gates.close(unit)  # its annotation is gone at the next reading, and the grant goes with it
-        elif course.was_tried or course.failure:
-            self._ended(unit, course, seen)
+        elif run.was_tried or run.failure:
+            self._ended(unit, run, seen)
         elif flaw := self._flaw(unit):
-            self._release(unit, course, Ending.STOPPED, flaw)
-        elif self._judge.may_start(unit) and self._turns.is_free(unit, grant):
-            self._start(unit, grant, course)
+            self._release(unit, run, StopReason.STOPPED, flaw)
+        elif self._start_check.may_start(unit) and self._start_locks.is_free(unit, grant):
+            self._start(unit, grant, run)
         else:
             self._gates.close(unit)
-            self._prepare(unit, course)
+            self._prepare(unit, run)
 
     def _end_turn(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Let others start when the start of a unit is over, or will not come as things are."""
-        is_idle = seen.is_still and not (self.is_open(unit) or self._desk.is_in_doubt(unit))  # jobs or not
+        is_idle = seen.is_still and not (self.is_open(unit) or self._view.is_in_doubt(unit))  # jobs or not
         is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
-        if self._turns.has(unit, grant) and (is_over or (is_idle and self._judge.is_kept_down(unit))):
-            self._turns.end(unit, grant)
+        if self._start_locks.has(unit, grant) and (
+            is_over or (is_idle and self._start_check.is_kept_down(unit))
+        ):
+            self._start_locks.end(unit, grant)
 
     def _flaw(self, unit: UnitName) -> str:
         """Say why a grant is given back unused; empty when it is good.
@@ -171,137 +177,139 @@ class Keeper:
         """
         if self._is_in_conflict(unit):
             return "more copies have been granted than may run"
-        return "it lacks a ticket" if self._desk.row(unit).lacks else ""
+        return "it lacks a ticket" if self._view.row(unit).lacks else ""
 
     def _is_in_conflict(self, unit: UnitName) -> bool:
-        state = self._desk.state
-        return bool(adoption.conflict(self._desk.row(unit), state.nodes, state.specs))
+        state = self._view.state
+        return bool(adoption.conflict(self._view.row(unit), state.nodes, state.specs))
 
-    def _course(self, unit: UnitName, epoch: Epoch) -> Course:
-        self.everywhere.forget(unit)
-        course = self._courses.get(unit)
-        if course is None or course.epoch != epoch:
-            course = self._courses[unit] = Course(epoch, word=self._desk.row(unit).revision)
-        return course
+    def _run(self, unit: UnitName, epoch: Epoch) -> ExclusiveRun:
+        self.per_node.forget(unit)
+        run = self._runs.get(unit)
+        if run is None or run.epoch != epoch:
+            run = self._runs[unit] = ExclusiveRun(epoch, word=self._view.row(unit).revision)
+        return run
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
-        row = self._desk.row(unit)
-        is_going = self._desk.is_leaving or self._desk.is_stopping
+        row = self._view.row(unit)
+        is_going = self._view.is_leaving or self._view.is_stopping
         return grant.is_revoked or row.desired is not Desired.STARTED or is_going
 
     def _awaits_word(self, unit: UnitName) -> bool:
         """Whether somebody may have stopped a unit here, and the log does not know of it."""
         return unit in self.only_here or any(unit in units for units in self.undecided)
 
-    def _start(self, unit: UnitName, grant: Grant, course: Course) -> None:
-        course.is_unsure = self._desk.seen(hold_of(unit)).is_up or self._desk.seen(unit).has_failed
+    def _start(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> None:
+        run.is_unsure = self._view.seen(hold_of(unit)).is_up or self._view.seen(unit).has_failed
         self._remember(unit)  # before the gate opens
         self._gates.set(unit, grant, is_open=True)
-        if unit not in self._desk.gates:
+        if unit not in self._view.gates:
             return
         self._barriers.paused.pop(unit, None)
         if self._awaits_word(unit):
             return
-        course.was_tried, course.was_shut, course.is_overdue = True, False, False
-        course.job = self._desk.run("start", unit)
-        self._desk.report(
+        run.was_tried, run.was_shut, run.is_overdue = True, False, False
+        run.job = self._view.run("start", unit)
+        self._view.report(
             MessageId.UNIT_STARTED, PRIORITY_NOTICE, f"Starting '{unit}', granted by the cluster.", unit
         )
 
-    def _prepare(self, unit: UnitName, course: Course) -> None:
-        if not course.is_prepared:
-            course.is_prepared = True
-            self._desk.put(Prepare(unit=unit))
+    def _prepare(self, unit: UnitName, run: ExclusiveRun) -> None:
+        if not run.is_prepared:
+            run.is_prepared = True
+            self._view.put(Prepare(unit=unit))
 
-    def _accompany(self, unit: UnitName, grant: Grant, course: Course, seen: LocalUnit) -> None:
+    def _accompany(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Keep the gate of a unit that is up, on its way up, or on its way down.
 
         PID 1 may not have told yet of this node's jobs. Of too many copies one that ends stays down.
         """
         if seen.is_unclear:
             return  # it may be on its way down: the gate stays as it is until there is news
-        course.is_unsure, course.is_inherited = course.is_unsure and seen.is_gone, False
-        course.ending = course.ending if course.is_being_stopped else None
-        is_ending = seen.job == "stop" or (seen.is_down and not seen.job and course.job is None)
-        if is_ending or course.is_being_stopped:
+        run.is_unsure, run.is_inherited = run.is_unsure and seen.is_gone, False
+        run.ending = run.ending if run.is_being_stopped else None
+        is_ending = seen.job == "stop" or (seen.is_down and not seen.job and run.job is None)
+        if is_ending or run.is_being_stopped:
             # The next start waits at the gate until nothing is left of this one.
             self._gates.close(unit)
         else:
-            is_running = unit in self._desk.gates
-            is_open = self._judge.may_start(unit, is_running=is_running) and not self._is_in_conflict(unit)
-            is_open = is_open and (is_running or seen.is_up or self._turns.is_free(unit, grant))
+            is_running = unit in self._view.gates
+            is_open = self._start_check.may_start(unit, is_running=is_running) and not self._is_in_conflict(
+                unit
+            )
+            is_open = is_open and (is_running or seen.is_up or self._start_locks.is_free(unit, grant))
             self._gates.set(unit, grant, is_open=is_open)
-            if unit not in self._desk.gates:
-                course.was_shut = True
+            if unit not in self._view.gates:
+                run.was_shut = True
             elif seen.is_up or seen.is_populated:
-                course.was_shut = course.is_overdue = False
+                run.was_shut = run.is_overdue = False
             elif not is_running and seen.is_down:
-                course.is_overdue = True
-            course.was_tried = course.was_tried or seen.is_up or unit in self._desk.gates
-            course.was_up = course.was_up or seen.is_up
-        course.follow(seen)
+                run.is_overdue = True
+            run.was_tried = run.was_tried or seen.is_up or unit in self._view.gates
+            run.was_up = run.was_up or seen.is_up
+        run.follow(seen)
 
-    def _take_down(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
-        told = self._desk.row(unit).observed.get(self._desk.me)  # by the agent before this one, perhaps
-        course.was_up = course.was_up or seen.is_up or told in UP_STATES
-        self._stop(unit, course, seen)
-        if course.is_overtaken(self._desk.row(unit), seen) and not self._desk.is_stopping:
-            course.job, course.is_being_stopped = self._desk.stop(unit), True
+    def _take_down(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
+        told = self._view.row(unit).observed.get(self._view.me)  # by the agent before this one, perhaps
+        run.was_up = run.was_up or seen.is_up or told in UP_STATES
+        self._stop(unit, run, seen)
+        if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_stopping:
+            run.job, run.is_being_stopped = self._view.stop(unit), True
         # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
-        is_parked = seen.is_still and seen.job == "start" and self._desk.row(unit).is_wanted
-        if (seen.is_gone or is_parked) and course.job is None:
-            self._release(unit, course, Ending.STOPPED, "stopped")
+        is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
+        if (seen.is_gone or is_parked) and run.job is None:
+            self._release(unit, run, StopReason.STOPPED, "stopped")
 
-    def _stop(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
+    def _stop(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         self._gates.close(unit)
-        course.begin_anew()
+        run.begin_anew()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
-        is_new = unit in self.replaced and not (self._desk.row(unit).is_wanted or self._desk.yields(unit))
+        is_new = unit in self.replaced and not (self._view.row(unit).is_wanted or self._view.yields(unit))
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
             pass  # a start job waits at the gate, where it says what is wanted; leftovers heed no job
-        elif course.job is not None or self._desk.is_stopping or unit in self._desk.defiant:
+        elif run.job is not None or self._view.is_stopping or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
             # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
-            course.job, course.is_being_stopped = self._desk.stop(unit), True
+            run.job, run.is_being_stopped = self._view.stop(unit), True
 
-    def _ended(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
+    def _ended(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
         if not self._awaits_word(unit):
-            self._conclude(unit, course, seen)
+            self._conclude(unit, run, seen)
             self._remember(unit)  # first: behind a closed gate the next agent would start it again
         self._gates.close(unit)
-        if self._awaits_word(unit) or course.ending is None:
+        if self._awaits_word(unit) or run.ending is None:
             return
-        has_failed = course.ending.ending is Ending.FAILED
-        if has_failed and self._desk.row(unit).ends_when_failed and self._desk.seen(hold_of(unit)).is_up:
+        has_failed = run.ending.ending is StopReason.FAILED
+        if has_failed and self._view.row(unit).ends_when_failed and self._view.seen(hold_of(unit)).is_up:
             # OnUnitFailure=stop: a stop job takes its hold down, and that asks for the barrier.
-            course.job, course.is_being_stopped = self._desk.stop(unit), True
+            run.job, run.is_being_stopped = self._view.stop(unit), True
         else:
-            self._give_back(course, course.ending)
+            self._give_back(run, run.ending)
 
-    def _conclude(self, unit: UnitName, course: Course, seen: LocalUnit) -> None:
+    def _conclude(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Say how a unit has ended, or have it started again."""
-        is_lost = course.is_inherited and not course.has_begun and self._has_left_no_trace(unit, seen)
-        if unit in self._barriers.paused or course.is_unsure or is_lost:
+        is_lost = run.is_inherited and not run.has_begun and self._has_left_no_trace(unit, seen)
+        if unit in self._barriers.paused or run.is_unsure or is_lost:
             # Also a start that failed while its provider was going down: it is made again with the provider.
-            course.begin_anew()
-            course.is_unsure = False
-            self._desk.touch([unit])
-        elif course.ending is not None:
+            run.begin_anew()
+            run.is_unsure = False
+            self._view.touch([unit])
+        elif run.ending is not None:
             pass
-        elif self._was_skipped(unit, course, seen):
-            course.begin_anew()
-            course.was_shut = course.is_overdue = False
-            self._desk.touch([unit])
-        elif course.has_failed(seen):
-            reason = course.failure or f"result '{seen.result}'"
-            course.ending = self._proof(unit, course, Ending.FAILED, reason)
+        elif self._was_skipped(unit, run, seen):
+            run.begin_anew()
+            run.was_shut = run.is_overdue = False
+            self._view.touch([unit])
+        elif run.has_failed(seen):
+            reason = run.failure or f"result '{seen.result}'"
+            run.ending = self._proof(unit, run, StopReason.FAILED, reason)
         else:
             reason = "it is not running any more and nobody stopped it here"
-            course.ending = self._proof(unit, course, Ending.FINISHED, reason)
-        course.is_inherited = False
+            run.ending = self._proof(unit, run, StopReason.FINISHED, reason)
+        run.is_inherited = False
 
     def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
         """Whether the agent that opened a gate may have ended before PID 1 had its start job.
@@ -309,58 +317,58 @@ class Keeper:
         A start leaves its hold behind: active when the unit ended by itself, failed after a stop job that no
         agent has heard of.
         """
-        hold = self._desk.seen(hold_of(unit))
+        hold = self._view.seen(hold_of(unit))
         return seen.active == hold.active == "inactive" and not hold.job
 
-    def _has_worked(self, unit: UnitName, course: Course, seen: LocalUnit) -> bool:
+    def _has_worked(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
         """Whether a oneshot is over that was never seen to be up.
 
         PID 1 tells that to whoever listens at that moment; of an end that no agent saw, the hold tells.
         """
-        desk = self._desk
-        is_over = course.is_inherited and seen.active == "inactive" and not seen.was_skipped
-        is_over = is_over and desk.seen(hold_of(unit)).is_up and not desk.row(unit).has_been_up
-        return (seen.has_worked or is_over) and not course.was_up
+        view = self._view
+        is_over = run.is_inherited and seen.active == "inactive" and not seen.was_skipped
+        is_over = is_over and view.seen(hold_of(unit)).is_up and not view.row(unit).has_been_up
+        return (seen.has_worked or is_over) and not run.was_up
 
-    def _was_skipped(self, unit: UnitName, course: Course, seen: LocalUnit) -> bool:
+    def _was_skipped(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
         """Whether a start may have met a gate that was closed for the want of something.
 
         That is a grant, a provider or a lease, and may be there meanwhile.
         """
-        has_worked = self._has_worked(unit, course, seen)
-        is_clean = not course.has_failed(seen) and not has_worked
+        has_worked = self._has_worked(unit, run, seen)
+        is_clean = not run.has_failed(seen) and not has_worked
         # A new agent has no lease at first.
-        was_closed = course.was_shut or course.is_overdue or (course.is_inherited and seen.was_skipped)
-        return is_clean and (was_closed or not self._judge.may_start(unit, is_running=True))
+        was_closed = run.was_shut or run.is_overdue or (run.is_inherited and seen.was_skipped)
+        return is_clean and (was_closed or not self._start_check.may_start(unit, is_running=True))
 
-    def _release(self, unit: UnitName, course: Course, ending: Ending, reason: str) -> None:
-        self._give_back(course, self._proof(unit, course, ending, reason))
+    def _release(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> None:
+        self._give_back(run, self._proof(unit, run, ending, reason))
 
-    def _proof(self, unit: UnitName, course: Course, ending: Ending, reason: str) -> Release:
-        seen = self._desk.seen(unit)
-        has_worked = self._has_worked(unit, course, seen)
-        was_up = course.was_up or has_worked
+    def _proof(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> Release:
+        seen = self._view.seen(unit)
+        has_worked = self._has_worked(unit, run, seen)
+        was_up = run.was_up or has_worked
         return Release(
-            unit=unit, node=self._desk.me, epoch=course.epoch, ending=ending, reason=reason, was_up=was_up,
+            unit=unit, node=self._view.me, epoch=run.epoch, ending=ending, reason=reason, was_up=was_up,
             was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
-            is_unclean=course.is_unclean(ending, seen),
+            is_unclean=run.is_unclean(ending, seen),
         )  # fmt: skip
 
-    def _give_back(self, course: Course, proof: Release) -> None:
-        unit, is_going = proof.unit, self._desk.is_leaving or self._desk.is_stopping
-        if is_going and not self._desk.is_known_to_go:
+    def _give_back(self, run: ExclusiveRun, proof: Release) -> None:
+        unit, is_going = proof.unit, self._view.is_leaving or self._view.is_stopping
+        if is_going and not self._view.is_known_to_go:
             return  # given back now, the grant would come again
-        if self._desk.is_in_doubt(unit):
+        if self._view.is_in_doubt(unit):
             return  # it is looked at again when it was read
-        course.is_released = True
+        run.is_released = True
         self._barriers.paused.pop(unit, None)
         text = f"'{unit}' is down ({proof.ending}: {proof.reason})."
-        self._desk.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
+        self._view.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:
             if change is None:
-                course.is_released = False
-                self._desk.touch([unit])
+                run.is_released = False
+                self._view.touch([unit])
 
         self._proposals.put(proof, settled)
 
@@ -368,7 +376,7 @@ class Keeper:
 
     def granted(self) -> Iterator[UnitName]:
         """Name the units whose gates may have to open at any moment."""
-        return (unit for unit, course in self._courses.items() if not course.is_released)
+        return (unit for unit, run in self._runs.items() if not run.is_released)
 
     @property
     def is_holding(self) -> bool:
@@ -376,53 +384,53 @@ class Keeper:
 
         It is one by this node's own annotation, by the one that counts, or by the grant under which it runs.
         """
-        if any(epoch != EPOCH_NONE for epoch in self._desk.gates.values()):
+        if any(epoch != EPOCH_NONE for epoch in self._view.gates.values()):
             return True
-        return self._desk.has_suspects or any(self._may_be_running(unit) for unit in self._courses)
+        return self._view.has_suspects or any(self._may_be_running(unit) for unit in self._runs)
 
     def _may_be_running(self, unit: UnitName) -> bool:
-        desk = self._desk
-        is_unread = unit not in desk.specs and unit not in desk.local
-        return is_unread or not desk.seen(unit).is_still or desk.is_in_doubt(unit)
+        view = self._view
+        is_unread = unit not in view.specs and unit not in view.local
+        return is_unread or not view.seen(unit).is_still or view.is_in_doubt(unit)
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed one that has not shown yet."""
-        for unit in list(self._desk.gates):
+        for unit in list(self._view.gates):
             self._gates.close(unit)
-        return self._desk.has_doubts
+        return self._view.has_doubts
 
     def is_open(self, unit: UnitName) -> bool:
         """Whether the gate of a unit is open."""
-        return unit in self._desk.gates
+        return unit in self._view.gates
 
     def passed(self, unit: UnitName) -> None:
         """Note that a start has waited at the gate until it was open."""
-        if unit in self._courses:
-            self._courses[unit].is_overdue = False
+        if unit in self._runs:
+            self._runs[unit].is_overdue = False
 
     def is_starting(self, unit: UnitName) -> bool:
         """Whether a start of an exclusive unit is under way that nobody asked for but the keeper."""
-        course = self._courses.get(unit)
-        return course is not None and course.job is not None and not course.is_being_stopped
+        run = self._runs.get(unit)
+        return run is not None and run.job is not None and not run.is_being_stopped
 
     def forgive(self, unit: UnitName) -> None:
         """Forget a stop that a later word has overtaken, or may: what it takes down has not ended."""
-        course = self._courses.get(unit)
-        if course is not None:
-            course.begin_anew()
-        self._desk.touch([unit])
+        run = self._runs.get(unit)
+        if run is not None:
+            run.begin_anew()
+        self._view.touch([unit])
 
     def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:
         """Note that a job of the keeper ended, or that PID 1 may never have taken it."""
-        self.everywhere.job_done(job, result, unit)
+        self.per_node.job_done(job, result, unit)
         if result == "unknown":
-            self._exports.job_lost(job)
-        course = self._courses.get(unit)
-        if course is None or course.job != job:
+            self._publisher.job_lost(job)
+        run = self._runs.get(unit)
+        if run is None or run.job != job:
             return
-        course.job, course.is_being_stopped = None, False
-        course.is_unsure = result == "unknown"
-        if result in ("failed", "timeout", "dependency", "error") and self._desk.seen(unit).is_gone:
-            course.failure = text or f"its start job ended with result '{result}'"
-            if self._desk.seen(unit).active == "failed":
-                course.failure = f"result '{self._desk.seen(unit).result}'"
+        run.job, run.is_being_stopped = None, False
+        run.is_unsure = result == "unknown"
+        if result in ("failed", "timeout", "dependency", "error") and self._view.seen(unit).is_gone:
+            run.failure = text or f"its start job ended with result '{result}'"
+            if self._view.seen(unit).active == "failed":
+                run.failure = f"result '{self._view.seen(unit).result}'"

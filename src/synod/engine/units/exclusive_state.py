@@ -6,14 +6,14 @@ from dataclasses import dataclass
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.context.view import EPOCH_NONE
-from synod.model.commands import Desired, Ending, Release
+from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Row
-from synod.model.saved_state import Memo
+from synod.model.saved_state import SavedState
 from synod.model.unit_state import MOVING_STATES, RESTART_JOBS, LocalUnit
 
 
 @dataclass(slots=True)
-class Course:
+class ExclusiveRun:
     """One unit's way through its present grant; while there is one, the node needs its fuse."""
 
     epoch: Epoch
@@ -66,9 +66,9 @@ class Course:
         is_old = seen.was_skipped and not self.was_up
         return bool(self.failure) or (seen.active == "failed" and not is_old)
 
-    def is_unclean(self, ending: Ending, seen: LocalUnit) -> bool:
+    def is_unclean(self, ending: StopReason, seen: LocalUnit) -> bool:
         """Whether a stop has left the unit failed."""
-        return ending is Ending.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
+        return ending is StopReason.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
 
     def is_overtaken(self, row: Row, seen: LocalUnit) -> bool:
         """Note the log's word; return whether it is a stop that has come in the middle of a restart.
@@ -87,19 +87,23 @@ class Course:
 
 
 def inherited(
-    node: NodeName, gates: Mapping[UnitName, Epoch], memos: Mapping[UnitName, Memo]
-) -> dict[UnitName, Course]:
+    node: NodeName, gates: Mapping[UnitName, Epoch], saved: Mapping[UnitName, SavedState]
+) -> dict[UnitName, ExclusiveRun]:
     """Return how far an earlier agent has got, by the gates that it left open and by its memos."""
     granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
-    courses = {unit: Course(epoch, was_tried=True, is_inherited=True) for unit, epoch in granted.items()}
-    for unit, memo in memos.items():
-        if memo.begun and gates.get(unit, memo.begun) == memo.begun:
-            courses[unit] = Course(memo.begun, was_tried=True, is_inherited=True, has_begun=True)
-        if memo.is_owed and unit in courses:
+    courses = {
+        unit: ExclusiveRun(epoch, was_tried=True, is_inherited=True) for unit, epoch in granted.items()
+    }
+    for unit, saved_state in saved.items():
+        if saved_state.begun and gates.get(unit, saved_state.begun) == saved_state.begun:
+            courses[unit] = ExclusiveRun(
+                saved_state.begun, was_tried=True, is_inherited=True, has_begun=True
+            )
+        if saved_state.is_owed and unit in courses:
             courses[unit].is_unsure = True
-        ending = memo.ending
+        ending = saved_state.ending
         if ending is None or (ending.unit, ending.node) != (unit, node):
             continue  # one that was copied here would give back the grant of a copy that may run
         if gates.get(unit, ending.epoch) == ending.epoch:
-            courses[unit] = Course(ending.epoch, was_tried=True, ending=ending)
+            courses[unit] = ExclusiveRun(ending.epoch, was_tried=True, ending=ending)
     return courses

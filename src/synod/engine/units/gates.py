@@ -12,21 +12,21 @@ A start that is otherwise free to begin asks the log first; the turn is given ba
 
 from synod.base.ids import Epoch, UnitName
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.protocol.effects import WriteGrant
-from synod.model.commands import Desired, Turn
-from synod.model.grants import is_turn_of, turn_holder
+from synod.model.commands import Desired, StartLock
+from synod.model.grants import is_start_lock_of, start_lock_holder
 from synod.model.rows import Grant
 from synod.model.state import Change
 
 
 class Gates:
-    """Opens and closes; which ones are open is in ``Desk.gates``."""
+    """Opens and closes; which ones are open is in ``NodeView.gates``."""
 
-    def __init__(self, desk: Desk, proposals: Proposals, found_open: dict[UnitName, Epoch]) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals, found_open: dict[UnitName, Epoch]) -> None:
+        self._view = view
         self._proposals = proposals
-        self._open = desk.gates
+        self._open = view.gates
         self._open.update(found_open)
         self._sources: dict[UnitName, str] = {}
         """What the open gates say of the node from which a unit comes: a later start must not look there."""
@@ -34,45 +34,45 @@ class Gates:
     def set(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
         """Open a gate if that is safe, else close it; one that is as it should be is not touched."""
         if is_open and grant.epoch != EPOCH_NONE:
-            is_open = self._desk.may_open and (unit in self._open or self._desk.is_told(unit))
-            is_open = is_open and self._proposals.wished(unit) is not Desired.STOPPED
+            is_open = self._view.may_open and (unit in self._open or self._view.is_told(unit))
+            is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
         if not is_open:
             self.close(unit)
             return
-        source = self._desk.row(unit).source_of(grant)
+        source = self._view.row(unit).source_of(grant)
         if self._open.get(unit) != grant.epoch or self._sources.get(unit, "") != source:
             self._open[unit], self._sources[unit] = grant.epoch, source
-            self._desk.put(WriteGrant(unit=unit, instance=grant.instance, epoch=grant.epoch, source=source))
+            self._view.put(WriteGrant(unit=unit, instance=grant.instance, epoch=grant.epoch, source=source))
 
     def close(self, unit: UnitName) -> None:
         """Close a gate; its unit is in doubt then until it was read."""
         self._sources.pop(unit, None)
         if self._open.pop(unit, None) is not None:
-            self._desk.close(unit)
+            self._view.close(unit)
 
 
-class Turns:
+class StartLocks:
     """Takes turns and gives them back."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
         self._proposals = proposals
         self._asking: dict[UnitName, Epoch] = {}
 
     def is_free(self, unit: UnitName, grant: Grant) -> bool:
         """Whether a unit may start now as far as others are concerned; else ask for its turn."""
-        state = self._desk.state
+        state = self._view.state
         if unit not in state.edges.serialized:
             return True
         if self.has(unit, grant):
             return unit not in self._asking  # else it is being given back
-        if turn_holder(state.rows, state.edges, unit) is None:
+        if start_lock_holder(state.rows, state.edges, unit) is None:
             self._say(unit, grant, is_over=False)
         return False
 
     def has(self, unit: UnitName, grant: Grant) -> bool:
         """Whether it is a unit's turn to start."""
-        return is_turn_of(self._desk.row(unit), grant)
+        return is_start_lock_of(self._view.row(unit), grant)
 
     def end(self, unit: UnitName, grant: Grant) -> None:
         """Let others start: the unit is up, or cannot start any more."""
@@ -85,7 +85,7 @@ class Turns:
 
         def settled(_: Change | None) -> None:
             self._asking.pop(unit, None)
-            self._desk.touch([unit])
+            self._view.touch([unit])
 
-        turn = Turn(unit=unit, node=self._desk.me, epoch=grant.epoch, is_over=is_over)
+        turn = StartLock(unit=unit, node=self._view.me, epoch=grant.epoch, is_over=is_over)
         self._proposals.put(turn, settled)

@@ -10,19 +10,19 @@ from dataclasses import replace
 
 from synod.base.ids import Epoch, UnitName
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import EPOCH_NONE, Desk
-from synod.model.commands import Desired, Interruption
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import EPOCH_NONE, NodeView
+from synod.model.commands import Desired, UnitExited
 from synod.model.unit_state import AUTO_RESTART, RESTART_JOBS, LocalUnit, hold_of
 
 
-class Ends:
+class ExitReporter:
     """Tells the log of them, if anything is to follow."""
 
-    def __init__(self, desk: Desk, proposals: Proposals, memos: Memos) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals, saved: SavedStates) -> None:
+        self._view = view
         self._proposals = proposals
-        self._memos = memos
+        self._saved = saved
         self._last: dict[UnitName, LocalUnit] = {}
         self._expected: dict[UnitName, int] = {}
         """Units whose holds have asked this agent, with the jobs that were done then."""
@@ -31,32 +31,32 @@ class Ends:
 
     def expect(self, unit: UnitName) -> None:
         """Note that an exclusive unit is about to go down, and to keep its grant."""
-        grant, spec = self._desk.grant(unit), self._desk.spec(unit)
+        grant, spec = self._view.grant(unit), self._view.spec(unit)
         if grant is not None and spec is not None and (spec.on_failure or spec.on_success):
-            self._expected[unit] = self._desk.seen(unit).jobs_done
+            self._expected[unit] = self._view.seen(unit).jobs_done
             self._remember(unit, grant.epoch)
-            self._desk.touch([unit])
+            self._view.touch([unit])
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Compare a unit with what it was before."""
-        seen = self._desk.seen(unit)
+        seen = self._view.seen(unit)
         if not seen.is_unclear:
             self._look_at_granted(unit, seen)
             self._look_at_instance(unit, seen)
 
     def _look_at_granted(self, unit: UnitName, seen: LocalUnit) -> None:
         """Wait for the end that a hold has announced, be it to an earlier agent: it may be long over."""
-        epoch, done = Epoch(self._memos.of(hold_of(unit)).revision), self._expected.get(unit)
-        if not epoch or not self._desk.are_units_read or (done is None and unit in self._told):
+        epoch, done = Epoch(self._saved.of(hold_of(unit)).revision), self._expected.get(unit)
+        if not epoch or not self._view.are_units_read or (done is None and unit in self._told):
             return
         is_over = _rests(seen) or seen.active == "activating"
         if not is_over and not seen.is_up:
             return
         is_over = is_over or done is None or seen.jobs_done > done  # else its job was cancelled, or failed
         self._expected.pop(unit, None)
-        if is_over and self._desk.row(unit).desired is not Desired.STOPPED:  # else its release tells
+        if is_over and self._view.row(unit).desired is not Desired.STOPPED:  # else its release tells
             self._told[unit] = self._told.get(unit, 0) + 1
-            told = Interruption(unit=unit, node=self._desk.me, epoch=epoch, has_failed=_was_failure(seen))
+            told = UnitExited(unit=unit, node=self._view.me, epoch=epoch, has_failed=_was_failure(seen))
             self._proposals.put(told, lambda _: self._settled(unit))
         elif unit not in self._told:
             self._remember(unit, EPOCH_NONE)
@@ -69,19 +69,19 @@ class Ends:
                 self._remember(unit, EPOCH_NONE)
 
     def _remember(self, unit: UnitName, epoch: Epoch) -> None:
-        self._memos.leave(hold_of(unit), replace(self._memos.of(hold_of(unit)), revision=epoch))
+        self._saved.leave(hold_of(unit), replace(self._saved.of(hold_of(unit)), revision=epoch))
 
     def _look_at_instance(self, unit: UnitName, seen: LocalUnit) -> None:
-        desk = self._desk
-        spec = desk.spec(unit) if unit in desk.specs else None  # else it has not been read
+        view = self._view
+        spec = view.spec(unit) if unit in view.specs else None  # else it has not been read
         last = self._last.pop(unit, seen)
         if spec is None or spec.is_exclusive or not (spec.on_failure or spec.on_success):
             return
         self._last[unit] = seen
         has_failed = _was_failure(seen)
         following = spec.on_failure if has_failed else spec.on_success
-        if following and _has_ended(last, seen) and not desk.is_stopping:  # as of a unit that moves
-            told = Interruption(unit=unit, node=desk.me, epoch=EPOCH_NONE, has_failed=has_failed)
+        if following and _has_ended(last, seen) and not view.is_stopping:  # as of a unit that moves
+            told = UnitExited(unit=unit, node=view.me, epoch=EPOCH_NONE, has_failed=has_failed)
             self._proposals.put(told, lambda _: None)
 
 

@@ -19,18 +19,18 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.engine.context.saved_state import Memos
-from synod.engine.context.view import EPOCH_NONE, Desk
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.conflicts import has_claim, is_contested
-from synod.engine.dependencies.start_check import Judge
-from synod.engine.dependencies.stop_barrier import Barriers
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.units.gates import Gates
 from synod.model import adoption
-from synod.model.commands import Deed, Desired
+from synod.model.commands import Desired, OneshotResult
 from synod.model.rows import Grant, barred
-from synod.model.saved_state import Memo
+from synod.model.saved_state import SavedState
 from synod.model.spec import Reaction, UnitSpec
-from synod.model.transaction import Wishes
+from synod.model.transaction import Transaction
 from synod.model.unit_state import UP_STATES, LocalUnit
 
 
@@ -42,30 +42,30 @@ class _Record:
     has_run: bool = False
     is_stopped: bool = False
     """Whether that run has had a stop job, so that its end is no setback."""
-    setbacks: int = 0
+    fail_counts: int = 0
     """How often it has failed or finished."""
     forget_at: int = 0
     """When those are forgotten (FailureExpireSec=)."""
 
 
-class Upkeep:
+class UpheldInstances:
     """Follows the instances that another unit may uphold."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
         self._records: dict[UnitName, _Record] = {}
 
-    def look(self, unit: UnitName) -> bool:
+    def reconcile(self, unit: UnitName) -> bool:
         """Follow an instance; return True, once, when it has ended and is to be started again."""
-        desk, row, seen = self._desk, self._desk.row(unit), self._desk.seen(unit)
-        if row.spec is None or unit not in desk.state.edges.upheld_by:
+        view, row, seen = self._view, self._view.row(unit), self._view.seen(unit)
+        if row.spec is None or unit not in view.state.edges.upheld_by:
             self._records.pop(unit, None)
             return False
         record = self._records.setdefault(unit, _Record(row.revision))
         if record.revision != row.revision:
-            record.revision, record.setbacks = row.revision, 0
-        if not seen.is_gone or desk.is_being_started(unit):
-            record.has_run = record.has_run or not seen.is_down or desk.is_being_started(unit)
+            record.revision, record.fail_counts = row.revision, 0
+        if not seen.is_gone or view.is_being_started(unit):
+            record.has_run = record.has_run or not seen.is_down or view.is_being_started(unit)
             record.is_stopped = seen.job == "stop" or (record.is_stopped and not seen.job and not seen.is_up)
             return False
         has_ended, is_stopped = record.has_run and not seen.was_skipped, record.is_stopped
@@ -75,26 +75,26 @@ class Upkeep:
         return is_stopped or self._may_try_again(record, row.spec, has_failed=seen.has_failed)
 
     def _is_upheld(self, unit: UnitName) -> bool:
-        state = self._desk.state
-        is_stopped = self._desk.row(unit).desired is Desired.STOPPED
-        return not is_stopped and Wishes(state.rows, state.edges, state.applied).is_upheld(unit)
+        state = self._view.state
+        is_stopped = self._view.row(unit).desired is Desired.STOPPED
+        return not is_stopped and Transaction(state.rows, state.edges, state.applied).is_upheld(unit)
 
     def _may_try_again(self, record: _Record, spec: UnitSpec, *, has_failed: bool) -> bool:
         """Count a setback; return whether FailureLimit= and OnUnitFailure= allow another start."""
-        record.setbacks = record.setbacks + 1 if self._desk.now < record.forget_at else 1
-        record.forget_at = self._desk.now + spec.failure_expire_usec
+        record.fail_counts = record.fail_counts + 1 if self._view.now < record.forget_at else 1
+        record.forget_at = self._view.now + spec.failure_expire_usec
         is_a_case = not has_failed or spec.when_failed is Reaction.RECOVER
-        return is_a_case and record.setbacks < spec.failure_limit
+        return is_a_case and record.fail_counts < spec.failure_limit
 
 
-class Deeds:
+class OneshotResults:
     """Follows each start to its end."""
 
-    def __init__(self, desk: Desk) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
         self._begun: dict[UnitName, bool] = {}
         """Starts under way, and whether PID 1 has said of each that it went well."""
-        self._done: dict[UnitName, Deed] = {}
+        self._done: dict[UnitName, OneshotResult] = {}
 
     def job_done(self, unit: UnitName, result: str) -> None:
         """Note the end of a start that this node has asked for."""
@@ -103,13 +103,13 @@ class Deeds:
         else:
             self._begun.pop(unit, None)
 
-    def look(self, unit: UnitName, *, is_heeded: bool) -> None:
+    def reconcile(self, unit: UnitName, *, is_heeded: bool) -> None:
         """Take news of a unit; ``is_heeded``: no start is left to make for the last word on it."""
-        desk, seen = self._desk, self._desk.seen(unit)
+        view, seen = self._view, self._view.seen(unit)
         if seen.active in UP_STATES:
             self._begun.pop(unit, None)
             self._done.pop(unit, None)
-        elif seen.job == "start" or desk.is_being_started(unit):
+        elif seen.job == "start" or view.is_being_started(unit):
             self._begun[unit] = False
         elif seen.is_gone:
             went_well = self._begun.pop(unit, None)
@@ -117,31 +117,44 @@ class Deeds:
             if seen.has_failed and not seen.was_skipped:
                 self._done.pop(unit, None)
             elif went_well is not None and is_heeded and (seen.has_worked or was_skipped):
-                self._done[unit] = Deed(revision=desk.row(unit).revision, was_skipped=was_skipped)
+                self._done[unit] = OneshotResult(revision=view.row(unit).revision, was_skipped=was_skipped)
 
-    def untold(self, unit: UnitName) -> Deed | None:
+    def untold(self, unit: UnitName) -> OneshotResult | None:
         """Return what was done for the last word on a unit, unless the log knows it."""
-        deed, row = self._done.get(unit), self._desk.row(unit)
-        is_news = deed is not None and deed.revision == row.revision and self._desk.seen(unit).is_gone
-        return deed if is_news and not row.is_done_on(self._desk.me) else None
+        oneshot_result, row = self._done.get(unit), self._view.row(unit)
+        is_news = (
+            oneshot_result is not None
+            and oneshot_result.revision == row.revision
+            and self._view.seen(unit).is_gone
+        )
+        return oneshot_result if is_news and not row.is_done_on(self._view.me) else None
 
 
-class Everywhere:
+class PerNodeController:
     """The keeper's part for units without grants."""
 
-    def __init__(self, desk: Desk, gates: Gates, barriers: Barriers, judge: Judge, memos: Memos) -> None:
-        self._desk = desk
+    def __init__(
+        self,
+        view: NodeView,
+        gates: Gates,
+        barriers: StopBarriers,
+        start_check: StartCheck,
+        saved: SavedStates,
+    ) -> None:
+        self._view = view
         self._gates = gates
         self._barriers = barriers
-        self._judge = judge
-        self._memos = memos
-        self._upkeep = Upkeep(desk)
-        self.deeds: Final = Deeds(desk)
-        self._wishes: dict[UnitName, int] = {}
+        self._start_check = start_check
+        self._saved = saved
+        self._upheld = UpheldInstances(view)
+        self.oneshot_results: Final = OneshotResults(view)
+        self._desired: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
         self._asked: dict[int, str] = {}
         """Jobs under way, with their types."""
-        self.owed: Final = {unit: None for unit, memo in memos.of_subjects.items() if memo.is_owed}
+        self.owed: Final = {
+            unit: None for unit, saved_state in saved.of_subjects.items() if saved_state.is_owed
+        }
         """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them. And
         those that Upholds= asks for.
         """
@@ -151,50 +164,56 @@ class Everywhere:
         """Starts before which the gate was closed again, and that have not got to it yet."""
         self._closed: dict[UnitName, None] = {}
         """Units whose gate was closed, until they have been read: news of a start are put off."""
-        self._held = {unit: memo.is_held for unit, memo in memos.of_subjects.items()}
+        self._held = {unit: saved_state.is_held for unit, saved_state in saved.of_subjects.items()}
         """Whether the log held each at the last look."""
-        self._by_hand = {unit: memo.revision for unit, memo in memos.of_subjects.items() if memo.is_said}
+        self._by_hand = {
+            unit: saved_state.revision
+            for unit, saved_state in saved.of_subjects.items()
+            if saved_state.is_said
+        }
         """Instances that somebody has started since a word that they are to stop, with its revision."""
-        for unit, memo in memos.of_subjects.items():
-            if memo.overruled:
-                desk.claims.overruled[unit] = list(memo.overruled)
+        for unit, saved_state in saved.of_subjects.items():
+            if saved_state.overruled:
+                view.claims.overruled[unit] = list(saved_state.overruled)
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
-        row, seen = self._desk.row(unit), self._desk.seen(unit)
+        row, seen = self._view.row(unit), self._view.seen(unit)
         may_be_here = self._may_be_here(unit)
-        is_running = unit in self._desk.gates and not seen.is_gone and not seen.is_called
+        is_running = unit in self._view.gates and not seen.is_gone and not seen.is_called
         is_lacking = any(row.lacks.values()) and not row.is_left_alone
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
-        is_news = is_lacking or (is_stopped and not seen.is_still and self._judge.has_rival(unit))
-        handled = self._wishes.get(unit, 0 if is_news else min(row.revision, self._memos.of(unit).revision))
+        is_news = is_lacking or (is_stopped and not seen.is_still and self._start_check.has_conflict(unit))
+        handled = self._desired.get(unit, 0 if is_news else min(row.revision, self._saved.of(unit).revision))
         is_going = is_stopped and row.revision > handled
-        is_open = may_be_here and not is_going and self._judge.may_start(unit, is_running=is_running)
-        own = self._desk.specs[unit]
+        is_open = may_be_here and not is_going and self._start_check.may_start(unit, is_running=is_running)
+        own = self._view.specs[unit]
         if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
             # With a number in this node's own annotation even an automatic restart waits for a grant.
             is_open = False
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
-        if self._desk.is_settled and not seen.is_unclear:
+        if self._view.is_settled and not seen.is_unclear:
             self._mend_pause(unit, seen)
             self._uphold(unit)
-            may_start = is_open and self._judge.may_start(unit)
-            if is_stopped and not is_going and seen.is_up and not self._desk.is_own_stop(unit):
+            may_start = is_open and self._start_check.may_start(unit)
+            if is_stopped and not is_going and seen.is_up and not self._view.is_own_stop(unit):
                 self._by_hand[unit] = row.revision
             is_meant = is_lacking or (is_stopped and self._by_hand.get(unit) != row.revision)
             self._carry_out(unit, handled, is_stopped=is_meant or is_going, may_start=may_start)
             self._go_along(unit, seen)
             is_owed = unit in self.owed or unit in self._shut_out  # then it was skipped at its gate
-            self.deeds.look(unit, is_heeded=self.has_seen_to(unit) and not (is_owed and seen.was_skipped))
+            self.oneshot_results.reconcile(
+                unit, is_heeded=self.has_seen_to(unit) and not (is_owed and seen.was_skipped)
+            )
         self._remember(unit)
 
     def _mend_pause(self, unit: UnitName, seen: LocalUnit) -> None:
         """Have an instance come back with a provider if that has ended its run, and only then."""
-        if (cause := self._barriers.felling.has_hit(unit)) is not None:
+        if (cause := self._barriers.mirror_stops.has_hit(unit)) is not None:
             self._barriers.paused[unit] = cause
-        is_ours = self._desk.is_own_stop(unit)
-        if seen.job == "stop" and not is_ours and not self._judge.is_stopped_by_a_dependency(unit):
+        is_ours = self._view.is_own_stop(unit)
+        if seen.job == "stop" and not is_ours and not self._start_check.is_stopped_by_a_dependency(unit):
             self._dismissed[unit] = None
         if unit in self._dismissed and (seen.job == "stop" or (seen.is_down and not seen.job)):
             self._barriers.paused.pop(unit, None)
@@ -202,35 +221,35 @@ class Everywhere:
             self._dismissed.pop(unit, None)
 
     def _may_be_here(self, unit: UnitName) -> bool:
-        spec, here = self._desk.spec(unit), self._desk.state.nodes.get(self._desk.me)
-        return bool(spec and here and not barred(spec, here) and self._desk.is_settled)
+        spec, here = self._view.spec(unit), self._view.state.nodes.get(self._view.me)
+        return bool(spec and here and not barred(spec, here) and self._view.is_settled)
 
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate; that of a unit with rivals opens for one run at a time."""
-        desk, is_over = self._desk, False
-        desk.claims.due.pop(unit, None)
-        if is_open and not is_running and is_contested(desk, unit):
-            is_open = not seen.is_gone and has_claim(desk, unit)
-            is_over = seen.is_gone and unit in desk.gates
+        view, is_over = self._view, False
+        view.claims.due.pop(unit, None)
+        if is_open and not is_running and is_contested(view, unit):
+            is_open = not seen.is_gone and has_claim(view, unit)
+            is_over = seen.is_gone and unit in view.gates
             if seen.is_called and not is_open:
-                desk.claims.due[unit] = None
-        self._follow_start(unit, seen, is_closing=unit in desk.gates and not is_open)
-        self._gates.set(unit, Grant(instance=0, node=desk.me, epoch=EPOCH_NONE), is_open=is_open)
+                view.claims.due[unit] = None
+        self._follow_start(unit, seen, is_closing=unit in view.gates and not is_open)
+        self._gates.set(unit, Grant(instance=0, node=view.me, epoch=EPOCH_NONE), is_open=is_open)
         if is_over and not seen.was_skipped:
             self._shut_out[unit] = None  # the next start may be there, and not have shown yet
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
-        has_job = seen.job == "start" or self._desk.is_being_started(unit)
+        has_job = seen.job == "start" or self._view.is_being_started(unit)
         if is_closing:
             self._closed[unit] = None
         is_new = unit in self._closed
-        if is_new and not is_closing and not self._desk.is_in_doubt(unit):
+        if is_new and not is_closing and not self._view.is_in_doubt(unit):
             del self._closed[unit]
         if is_new and seen.is_down and has_job:
             self._shut_out[unit] = None
         elif unit in self._shut_out and not has_job and not seen.is_unclear:
-            if self._desk.is_in_doubt(unit):
+            if self._view.is_in_doubt(unit):
                 return
             del self._shut_out[unit]
             if seen.is_gone and seen.was_skipped:
@@ -238,113 +257,121 @@ class Everywhere:
 
     def _uphold(self, unit: UnitName) -> None:
         """Owe a start for Upholds=, unless the unit has gone down with another one: it returns with that."""
-        if self._upkeep.look(unit) and unit not in self._barriers.paused and not self._judge.is_held(unit):
+        if (
+            self._upheld.reconcile(unit)
+            and unit not in self._barriers.paused
+            and not self._start_check.is_held(unit)
+        ):
             self.owed[unit] = None
 
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
         """Do what was said after the revision ``handled``, or is left from the boot or a barrier."""
-        row, seen = self._desk.row(unit), self._desk.seen(unit)
+        row, seen = self._view.row(unit), self._view.seen(unit)
         if unit in self.owed and may_start:
             del self.owed[unit]
-            self._asked[self._desk.run("start", unit)] = "start"
+            self._asked[self._view.run("start", unit)] = "start"
             return
-        is_paused = unit in self._barriers.paused and not self._judge.is_held(unit)
-        self._wishes.setdefault(unit, handled)
-        if (row.revision <= handled and not is_paused) or unit in self._desk.defiant:
+        is_paused = unit in self._barriers.paused and not self._start_check.is_held(unit)
+        self._desired.setdefault(unit, handled)
+        if (row.revision <= handled and not is_paused) or unit in self._view.stop_failed:
             return
-        if is_stopped and seen.is_gone and self._desk.may_be_starting(unit):
+        if is_stopped and seen.is_gone and self._view.may_be_starting(unit):
             self._gates.close(unit)  # a start may have passed that has not shown yet
         elif is_stopped:
-            self._wishes[unit] = row.revision
-            self._desk.touch([unit])
+            self._desired[unit] = row.revision
+            self._view.touch([unit])
             self._barriers.paused.pop(unit, None)
             self.forget(unit)
             # Also beside somebody's stop job: only of its own does this node hear whether it fails.
-            if not seen.is_gone and not (seen.job == "stop" and self._desk.is_stopping):
+            if not seen.is_gone and not (seen.job == "stop" and self._view.is_stopping):
                 self._stop(unit, is_said=row.desired is Desired.STOPPED and row.revision > handled)
-        elif may_start and seen.is_gone and not self._judge.is_held(unit):
-            self._wishes[unit] = row.revision
+        elif may_start and seen.is_gone and not self._start_check.is_held(unit):
+            self._desired[unit] = row.revision
             self._barriers.paused.pop(unit, None)
-            self._asked[self._desk.run("start", unit)] = "start"
-        elif self._desk.is_own_stop(unit):
+            self._asked[self._view.run("start", unit)] = "start"
+        elif self._view.is_own_stop(unit):
             return  # its job may not have shown yet
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
-            self._wishes[unit] = row.revision
+            self._desired[unit] = row.revision
 
     def _stop(self, unit: UnitName, *, is_said: bool) -> None:
-        self._asked[self._desk.stop(unit)] = "stop"
+        self._asked[self._view.stop(unit)] = "stop"
         if is_said:
-            self._desk.claims.obeyed[unit] = None
+            self._view.claims.obeyed[unit] = None
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
-        desk, held, overruled = self._desk, self._desk.row(unit).held.items(), self._desk.claims.overruled
+        view, held, overruled = (
+            self._view,
+            self._view.row(unit).stopped_with.items(),
+            self._view.claims.overruled,
+        )
         if lasting := [item for item in overruled.pop(unit, ()) if item in held]:
             overruled[unit] = lasting
-        cause = desk.holder(unit)
-        if cause is not None and seen.is_gone and desk.is_being_started(unit):
+        cause = view.holder(unit)
+        if cause is not None and seen.is_gone and view.is_being_started(unit):
             return  # it is news when that start has shown
         is_news, self._held[unit] = not self._held.get(unit), cause is not None
         if cause is None or seen.is_gone or seen.job == "stop":
             return
         if is_news:
             self._barriers.paused[unit] = cause
-            self._asked[desk.stop(unit)] = "stop"
+            self._asked[view.stop(unit)] = "stop"
         elif self._is_started_without(unit, seen, cause):
             overruled[unit], self._held[unit] = list(held), False
             self._barriers.paused.pop(unit, None)
 
     def _is_started_without(self, unit: UnitName, seen: LocalUnit, cause: UnitName) -> bool:
         """Whether somebody has started what is held; until the cause is down it may be an old run."""
-        desk = self._desk
+        view = self._view
         is_new = seen.is_down or (seen.is_up and unit not in self._barriers.paused)
-        is_ours = desk.is_own_stop(unit) or desk.is_being_started(unit)
-        is_over = not desk.row(cause).grants and not desk.row(cause).is_seen_alive
+        is_ours = view.is_own_stop(unit) or view.is_being_started(unit)
+        is_over = not view.row(cause).grants and not view.row(cause).is_seen_alive
         return is_new and (seen.is_up or seen.is_called) and is_over and not is_ours
 
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
-        desk, known = self._desk, self._memos.of(unit)
-        job = desk.seen(unit).job
-        is_starting = desk.is_being_started(unit) and job != "start"
-        is_unsure = is_starting or (desk.is_being_stopped(unit) and job != "stop")
-        memo = Memo(
-            revision=known.revision if is_unsure else max(self._wishes.get(unit, known.revision), 0),
+        view, known = self._view, self._saved.of(unit)
+        job = view.seen(unit).job
+        is_starting = view.is_being_started(unit) and job != "start"
+        is_unsure = is_starting or (view.is_being_stopped(unit) and job != "stop")
+        saved_state = SavedState(
+            revision=known.revision if is_unsure else max(self._desired.get(unit, known.revision), 0),
             cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
             is_owed=unit in self.owed or (known.is_owed and is_starting),
-            is_said=self._by_hand.get(unit) == desk.row(unit).revision,
-            overruled=tuple(desk.claims.overruled.get(unit, ())),
+            is_said=self._by_hand.get(unit) == view.row(unit).revision,
+            overruled=tuple(view.claims.overruled.get(unit, ())),
             is_held=known.is_held if is_unsure else self._held.get(unit, False),
         )
-        self._memos.leave(unit, memo)
+        self._saved.leave(unit, saved_state)
 
     def has_seen_to(self, unit: UnitName) -> bool:
         """Whether the last word on a unit that runs everywhere was carried out here."""
-        return unit in self._wishes and self._wishes[unit] >= self._desk.row(unit).revision
+        return unit in self._desired and self._desired[unit] >= self._view.row(unit).revision
 
     def is_due(self, unit: UnitName) -> bool:
         """Whether this node's instance will be started as soon as it can be, without a further word."""
-        row = self._desk.row(unit)
-        is_unheeded = row.is_wanted and self._wishes.get(unit, self._memos.of(unit).revision) < row.revision
+        row = self._view.row(unit)
+        is_unheeded = row.is_wanted and self._desired.get(unit, self._saved.of(unit).revision) < row.revision
         is_meant = is_unheeded or unit in self.owed or unit in self._barriers.paused
         return is_meant and self._may_be_here(unit)
 
-    def call_off(self, unit: UnitName) -> None:
+    def cancel(self, unit: UnitName) -> None:
         """Take the stop of an instance that was due for the last word here."""
         self._barriers.paused.pop(unit, None)
         self.forget(unit)
-        if self._desk.row(unit).is_wanted:
-            self._wishes[unit] = self._desk.row(unit).revision
+        if self._view.row(unit).is_wanted:
+            self._desired[unit] = self._view.row(unit).revision
 
     def _is_limited_elsewhere(self, unit: UnitName) -> bool:
         """Whether a node that annotates the unit anew allows a number of copies only (safety rule 7.1)."""
-        state = self._desk.state
-        return adoption.limit(self._desk.row(unit), state.nodes, state.specs) is not None
+        state = self._view.state
+        return adoption.limit(self._view.row(unit), state.nodes, state.specs) is not None
 
     def wanted_at_boot(self, unit: UnitName) -> None:
         """Remember that PID 1 wanted a unit before the cluster could answer."""
         self.owed[unit] = None
-        self._memos.leave(unit, replace(self._memos.of(unit), is_owed=True))
+        self._saved.leave(unit, replace(self._saved.of(unit), is_owed=True))
 
     def forget(self, unit: UnitName) -> None:
         """Owe no start any more: a grant has come for the unit, or the word that it is to stop."""
@@ -358,19 +385,21 @@ class Everywhere:
     def resists(self, unit: UnitName) -> None:
         """Note that a unit may run on after a stop job: what was wanted of it is not done yet."""
         self._by_hand.pop(unit, None)
-        if unit in self._wishes:
-            self._wishes[unit] = self._desk.row(unit).revision - 1
+        if unit in self._desired:
+            self._desired[unit] = self._view.row(unit).revision - 1
 
     def job_done(self, job: int, result: str, unit: UnitName) -> None:
         """Note that a job ended, or that PID 1 may never have taken it."""
         asked = self._asked.pop(job, None)
         if asked == "stop":
-            self._desk.claims.obeyed.pop(unit, None)
+            self._view.claims.obeyed.pop(unit, None)
         if asked == "start":
-            self.deeds.job_done(unit, result)
-        has_failed = result in ("failed", "timeout") and self._desk.seen(unit).is_up
+            self.oneshot_results.job_done(unit, result)
+        has_failed = result in ("failed", "timeout") and self._view.seen(unit).is_up
         # A start that has replaced the stop would be somebody's later word, but for the want of a ticket.
-        is_in_vain = result == "canceled" and any(self._desk.row(unit).lacks.values())
-        is_felled = asked == "start" and result == "canceled" and self._judge.is_taken_along(unit)
-        if asked is not None and (result == "unknown" or has_failed or is_in_vain or is_felled):
+        is_in_vain = result == "canceled" and any(self._view.row(unit).lacks.values())
+        is_stop_propagated = (
+            asked == "start" and result == "canceled" and self._start_check.is_taken_along(unit)
+        )
+        if asked is not None and (result == "unknown" or has_failed or is_in_vain or is_stop_propagated):
             self.resists(unit)

@@ -10,9 +10,9 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
-from synod.engine.units.per_node import Deeds
+from synod.engine.units.per_node import OneshotResults
 from synod.model.adoption import UNHEARD
 from synod.model.commands import (
     NodeState,
@@ -38,10 +38,12 @@ FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
 class Reporter:
     """Registration, annotations and observations of this node."""
 
-    def __init__(self, desk: Desk, proposals: Proposals, deeds: Deeds, lease: Usec) -> None:
-        self._desk = desk
+    def __init__(
+        self, view: NodeView, proposals: Proposals, oneshot_results: OneshotResults, lease: Usec
+    ) -> None:
+        self._view = view
         self._proposals = proposals
-        self._deeds = deeds
+        self._oneshot_results = oneshot_results
         self._lease = lease
         self.devices: tuple[NodeName, ...] | None = None
         """Nodes that this one could fence; None until its devices have been asked."""
@@ -50,7 +52,7 @@ class Reporter:
         self._compared: dict[UnitName, UnitSpec] | None = None
         """The annotations that the log was found to know: they are compared once."""
         self._observed: dict[UnitName, str] = {}
-        self._stirred: dict[UnitName, None] = {}
+        self._changed: dict[UnitName, None] = {}
         """Those of them that may be news: a report does not look at the thousand others."""
         self._stopped: dict[UnitName, None] = {}
         """Instances of what runs everywhere that have had a stop job since they were up."""
@@ -66,86 +68,86 @@ class Reporter:
     @property
     def is_complete(self) -> bool:
         """Whether this node may speak for its units: registered, and its units have been read."""
-        return self._desk.is_settled and self._desk.are_units_read
+        return self._view.is_settled and self._view.are_units_read
 
-    def look(self) -> None:
+    def reconcile(self) -> None:
         """Report what the log does not know yet."""
-        desk = self._desk
-        row = desk.state.nodes.get(desk.me)
-        if row is None or desk.is_stopping or desk.is_leaving:
+        view = self._view
+        row = view.state.nodes.get(view.me)
+        if row is None or view.is_stopping or view.is_leaving:
             return
-        if row.state is NodeState.FENCED and row.boot == desk.boot:
+        if row.state is NodeState.FENCED and row.boot == view.boot:
             return  # it is to come back as a new incarnation, once nothing runs (engine.fencing.watchdog)
-        if not desk.is_registered:
+        if not view.is_registered:
             self._register()
-        elif row.state is NodeState.LOST or row.boot != desk.boot:
-            desk.is_registered = False
+        elif row.state is NodeState.LOST or row.boot != view.boot:
+            view.is_registered = False
             self._register()
-        elif desk.are_units_read and desk.is_settled:
+        elif view.are_units_read and view.is_settled:
             # With a fence device for this node its units need no fuse, and run on without a quorum. A fuse
             # is promised only while it burns, or while nothing needs it; it is recalled at any time.
-            has_fuse = not desk.is_fenceable
-            if row.has_fuse != has_fuse and (desk.is_guarded or not has_fuse):
-                self._register(has_fuse=has_fuse)
+            has_watchdog = not view.is_fenceable
+            if row.has_watchdog != has_watchdog and (view.is_guarded or not has_watchdog):
+                self._register(has_watchdog=has_watchdog)
             self._report_specs()
             self._report_devices()
-            for unit in desk.claims.due:
+            for unit in view.claims.due:
                 self.unit_seen(unit)
-            desk.claims.due.clear()
+            view.claims.due.clear()
 
-    def _register(self, *, has_fuse: bool | None = None) -> None:
+    def _register(self, *, has_watchdog: bool | None = None) -> None:
         if self._is_registering:
             return
         self._is_registering = True
-        desk = self._desk
-        desk.is_promising = bool(has_fuse)
+        view = self._view
+        view.is_promising = bool(has_watchdog)
 
         def settled(change: Change | None) -> None:
-            self._is_registering = desk.is_promising = False
+            self._is_registering = view.is_promising = False
             if change is not None and not change.refusal:
-                desk.is_registered = True
-                desk.touch([*desk.specs, *desk.state.rows])
+                view.is_registered = True
+                view.touch([*view.specs, *view.state.rows])
                 self._tell_again()
 
-        row = desk.state.nodes[desk.me]
+        row = view.state.nodes[view.me]
         command = SetNode(
-            node=desk.me,
+            node=view.me,
             state=NodeState.ONLINE,
-            boot=desk.boot,
-            has_fuse=has_fuse,
+            boot=view.boot,
+            has_watchdog=has_watchdog,
             # What is said of a fuse holds for this agent: it may end before the word is in the log.
-            since=row.since if has_fuse is not None else None,
+            since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,
         )
-        self._proposals.put(command, settled, patience=FOR_EVER)
+        self._proposals.put(command, settled, timeout_usec=FOR_EVER)
 
     def _tell_again(self) -> None:
         """Report what ran on, or stayed down, while this node was lost: no change of state would tell."""
-        desk = self._desk
-        for unit, row in desk.state.rows.items():
-            if row.observed.get(desk.me) == UNHEARD and desk.me not in row.found:
+        view = self._view
+        for unit, row in view.state.rows.items():
+            if row.observed.get(view.me) == UNHEARD and view.me not in row.found:
                 self._observe(unit, self._state(unit))
-                self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
+                self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
     def compare_again(self) -> None:
         """Note that the log may know other annotations of this node than before."""
         self._compared = None
 
     def _report_specs(self) -> None:
-        desk = self._desk
-        if self._is_reporting or self._compared is desk.specs:
+        view = self._view
+        if self._is_reporting or self._compared is view.specs:
             return
-        self._compared = desk.specs
+        self._compared = view.specs
         known = {
-            unit: row.reports[desk.me] for unit, row in desk.state.rows.items() if desk.me in row.reports
+            unit: row.reports[view.me] for unit, row in view.state.rows.items() if view.me in row.reports
         }
-        book = desk.state.specs
-        changed = [unit for unit, spec in desk.specs.items() if not book.is_same(known.get(unit, ""), spec)]
-        gone = [unit for unit in known if unit not in desk.specs]
-        for unit in (*changed, *(unit for unit in desk.specs if unit not in self._observed)):
-            if desk.me in desk.row(unit).observed:
+        book = view.state.specs
+        changed = [unit for unit, spec in view.specs.items() if not book.is_same(known.get(unit, ""), spec)]
+        gone = [unit for unit in known if unit not in view.specs]
+        for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
+            if view.me in view.row(unit).observed:
                 self.unit_seen(unit)  # its news may have come while this agent knew no annotation of it
-        news = [unit for unit in sorted([*changed, *gone]) if not desk.is_in_doubt(unit)]
+        news = [unit for unit in sorted([*changed, *gone]) if not view.is_in_doubt(unit)]
         if len(news) < len(changed) + len(gone):
             self._compared = None  # whether the rest runs is known when it was read
         if not news:
@@ -156,57 +158,57 @@ class Reporter:
             self._is_reporting, self._compared = False, None
 
         reports = tuple(
-            SpecReport(unit=unit, spec=desk.specs.get(unit), is_running=self._is_running(unit))
-            for unit in first_piece(news, desk.specs)
+            SpecReport(unit=unit, spec=view.specs.get(unit), is_running=self._is_running(unit))
+            for unit in first_piece(news, view.specs)
         )
-        self._proposals.put(ReportSpecs(node=desk.me, reports=reports), settled)
+        self._proposals.put(ReportSpecs(node=view.me, reports=reports), settled)
 
     def _is_running(self, unit: UnitName) -> bool:
         """Whether the unit runs here, by this node's annotation or by none.
 
         Whether a grant accounts for that is seen when the report is applied: it may be gone by then.
         """
-        desk, adopted = self._desk, self._desk.row(unit).spec
+        view, adopted = self._view, self._view.row(unit).spec
         was_free = adopted is not None and not adopted.is_exclusive
-        return (unit in desk.specs or was_free) and not desk.seen(unit).is_still
+        return (unit in view.specs or was_free) and not view.seen(unit).is_still
 
     def _report_devices(self) -> None:
-        desk = self._desk
-        if self.devices is None or self._is_reporting or desk.state.nodes[desk.me].fences == self.devices:
+        view = self._view
+        if self.devices is None or self._is_reporting or view.state.nodes[view.me].fences == self.devices:
             return
         self._is_reporting = True
 
         def settled(_: Change | None) -> None:
             self._is_reporting = False
 
-        self._proposals.put(ReportDevices(node=desk.me, targets=self.devices), settled)
+        self._proposals.put(ReportDevices(node=view.me, targets=self.devices), settled)
 
     def unit_seen(self, unit: UnitName) -> None:
         """Take a unit's state for the next report; one that cannot be read is none."""
-        if self._desk.seen(unit).is_unclear:
+        if self._view.seen(unit).is_unclear:
             return
         self._note_stop(unit)
         active = self._state(unit)
-        desk = self._desk
-        if unit in desk.specs and (unit in desk.claims.due or self._observed.get(unit) != active):
+        view = self._view
+        if unit in view.specs and (unit in view.claims.due or self._observed.get(unit) != active):
             self._observe(unit, active)
-            is_awaited = active == "activating" and unit in desk.state.edges.before
-            is_urgent = is_contested(desk, unit) or (is_awaited and not desk.is_exclusive(unit))
+            is_awaited = active == "activating" and unit in view.state.edges.before
+            is_urgent = is_contested(view, unit) or (is_awaited and not view.is_exclusive(unit))
             # A stop holds the parts of what the log has seen up; the next agent could not tell of it.
-            is_word = unit in self._stopped or (active in UP_STATES and not desk.is_exclusive(unit))
-            is_urgent = is_urgent or (is_word and unit in desk.state.edges.stopped_with)
-            due = Usec(desk.now + (0 if is_urgent else OBSERVE_USEC))
+            is_word = unit in self._stopped or (active in UP_STATES and not view.is_exclusive(unit))
+            is_urgent = is_urgent or (is_word and unit in view.state.edges.stopped_with)
+            due = Usec(view.now + (0 if is_urgent else OBSERVE_USEC))
             self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
 
     def _observe(self, unit: UnitName, active: str) -> None:
-        self._observed[unit], self._stirred[unit] = active, None
+        self._observed[unit], self._changed[unit] = active, None
 
     def _note_stop(self, unit: UnitName) -> None:
         """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
-        desk, seen = self._desk, self._desk.seen(unit)
-        if unit in desk.claims.obeyed:
+        view, seen = self._view, self._view.seen(unit)
+        if unit in view.claims.obeyed:
             self._stopped.pop(unit, None)
-        elif seen.job == "stop" and unit in desk.specs and not (desk.is_exclusive(unit) or desk.is_stopping):
+        elif seen.job == "stop" and unit in view.specs and not (view.is_exclusive(unit) or view.is_stopping):
             self._stopped[unit] = None
         elif seen.is_up:
             self._stopped.pop(unit, None)
@@ -216,7 +218,7 @@ class Reporter:
 
         What it has held for that stop may have been started since.
         """
-        if unit in self._desk.claims.obeyed:
+        if unit in self._view.claims.obeyed:
             return self._observed[unit] in UP_STATES
         return unit in self._stopped
 
@@ -226,13 +228,13 @@ class Reporter:
         Nor in the middle of a restart, if it has no grant that would tell that it comes again; nor while
         its start waits and others come after it, or, if it has rivals, for nothing but its claim.
         """
-        seen = self._desk.seen(unit)
+        seen = self._view.seen(unit)
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
         has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
-        edges, claims = self._desk.state.edges, self._desk.claims
+        edges, claims = self._view.state.edges, self._view.claims
         is_awaited = has_run or unit in (claims.due if unit in edges.conflicts else edges.before)
-        if is_awaited and seen.is_still and seen.is_called and not self._desk.is_exclusive(unit):
+        if is_awaited and seen.is_still and seen.is_called and not self._view.is_exclusive(unit):
             return "activating"
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
 
@@ -241,11 +243,13 @@ class Reporter:
 
         Its start was skipped, or asked for while this node had no agent: no change of state would tell.
         """
-        desk, row = self._desk, self._desk.row(unit)
-        is_awaited = row.is_wanted and (desk.me not in row.observed or self._deeds.untold(unit) is not None)
-        if is_awaited and desk.seen(unit).is_gone and not desk.is_being_started(unit):
+        view, row = self._view, self._view.row(unit)
+        is_awaited = row.is_wanted and (
+            view.me not in row.observed or self._oneshot_results.untold(unit) is not None
+        )
+        if is_awaited and view.seen(unit).is_gone and not view.is_being_started(unit):
             self._observe(unit, self._state(unit))
-            self._observe_at = self._observe_at or Usec(desk.now + OBSERVE_USEC)
+            self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
     def recheck(self, unit: UnitName) -> None:
         """Take note of a unit that was touched; report whether a copy runs that counts as found.
@@ -253,22 +257,24 @@ class Reporter:
         That is so when nobody had heard of this node. It may not be annotated here any more, and is read
         only since it counts.
         """
-        desk, row = self._desk, self._desk.row(unit)
+        view, row = self._view, self._view.row(unit)
         if unit in self._observed:
-            self._stirred[unit] = None  # the log may have forgotten what it was told
-        is_unread = unit not in desk.local or desk.may_be_starting(unit)
-        if desk.me not in row.found or not self.is_complete or is_unread:
+            self._changed[unit] = None  # the log may have forgotten what it was told
+        is_unread = unit not in view.local or view.may_be_starting(unit)
+        if view.me not in row.found or not self.is_complete or is_unread:
             return
-        is_awaited = desk.seen(unit).is_gone or row.observed.get(desk.me) == UNHEARD
+        is_awaited = view.seen(unit).is_gone or row.observed.get(view.me) == UNHEARD
         if is_awaited and self._observe_at is None:
             self._observe(unit, self._state(unit))
-            self._observe_at = Usec(desk.now + OBSERVE_USEC)
+            self._observe_at = Usec(view.now + OBSERVE_USEC)
 
     def _is_news(self, row: Row, active: str) -> bool:
         """Whether the log does not know yet; that a found copy is down it may have known before."""
-        me = self._desk.me
-        is_unsure = row.unit in self._desk.claims.waived or (me in row.found and active in DOWN_STATES)
-        return row.observed.get(me) != active or is_unsure or self._deeds.untold(row.unit) is not None
+        me = self._view.me
+        is_unsure = row.unit in self._view.claims.waived or (me in row.found and active in DOWN_STATES)
+        return (
+            row.observed.get(me) != active or is_unsure or self._oneshot_results.untold(row.unit) is not None
+        )
 
     def _is_early(self, unit: UnitName, active: str) -> bool:
         """Whether others would take a unit for down whose start has not shown yet.
@@ -276,44 +282,46 @@ class Reporter:
         Rivals must not while a start may pass its gate. And the planner takes the first word of an instance
         for the outcome of its start: what is to run beside it would go to another node.
         """
-        desk = self._desk
+        view = self._view
         if active not in DOWN_STATES:
             return False
-        if is_contested(desk, unit) and (unit in desk.gates or desk.is_in_doubt(unit)):
+        if is_contested(view, unit) and (unit in view.gates or view.is_in_doubt(unit)):
             return True
-        is_first = desk.me not in desk.row(unit).observed and not desk.is_exclusive(unit)
-        return is_first and desk.is_being_started(unit) and not desk.seen(unit).job
+        is_first = view.me not in view.row(unit).observed and not view.is_exclusive(unit)
+        return is_first and view.is_being_started(unit) and not view.seen(unit).job
 
     def tick(self) -> None:
         """Commit the observations that are due."""
-        if self.deadline is None or self.deadline > self._desk.now:
+        if self.deadline is None or self.deadline > self._view.now:
             return
         if not self.is_complete:
-            self._observe_at = Usec(self._desk.now + OBSERVE_USEC)
+            self._observe_at = Usec(self._view.now + OBSERVE_USEC)
             return
         self._observe_at = None
-        desk, untold = self._desk, self._deeds.untold
-        known = ((unit, self._observed[unit]) for unit in self._stirred if unit in desk.state.rows)
+        view, untold = self._view, self._oneshot_results.untold
+        known = ((unit, self._observed[unit]) for unit in self._changed if unit in view.state.rows)
         news = [
-            Observation(unit=unit, active=active, is_stopped=self._is_stopped(unit), deed=untold(unit))
+            Observation(
+                unit=unit, active=active, is_stopped=self._is_stopped(unit), oneshot_result=untold(unit)
+            )
             for unit, active in known
-            if self._is_news(desk.state.rows[unit], active)
+            if self._is_news(view.state.rows[unit], active)
         ]
-        self._stirred = {one.unit: None for one in news}
+        self._changed = {one.unit: None for one in news}
         changed = tuple(one for one in news if not self._is_early(one.unit, one.active))
         if len(changed) < len(news):
-            self._observe_at = Usec(desk.now + OBSERVE_USEC)
+            self._observe_at = Usec(view.now + OBSERVE_USEC)
         if changed:
             self._is_observing = True
             ended = (one.unit for one in changed if one.active in DOWN_STATES)
-            desk.claims.waived.update({unit: None for unit in ended if is_contested(desk, unit)})
-            report = Observe(node=desk.me, observations=changed, applied=desk.state.applied)
+            view.claims.waived.update({unit: None for unit in ended if is_contested(view, unit)})
+            report = Observe(node=view.me, observations=changed, applied=view.state.applied)
             self._proposals.put(report, self._observed_settled)
 
     def _observed_settled(self, change: Change | None) -> None:
         """Go on with what has been seen meanwhile, or again with what did not get into the log."""
         self._is_observing = False
         if change is None:
-            self._observe_at = self._observe_at or Usec(self._desk.now + OBSERVE_USEC)
+            self._observe_at = self._observe_at or Usec(self._view.now + OBSERVE_USEC)
         else:
-            self._desk.claims.waived.clear()
+            self._view.claims.waived.clear()

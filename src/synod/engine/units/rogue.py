@@ -14,7 +14,7 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import NO_UNIT, Desk
+from synod.engine.context.view import NO_UNIT, NodeView
 from synod.model.commands import Alarm, Desired
 from synod.model.rows import Row
 from synod.model.unit_state import DOWN_JOBS, LocalUnit
@@ -22,31 +22,31 @@ from synod.model.unit_state import DOWN_JOBS, LocalUnit
 PRIORITY_ERROR: Final = 3
 
 
-class Strays:
+class RogueInstances:
     """Looks at exclusive units of this node that hold no grant."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
         self._proposals = proposals
         self._rogues: dict[UnitName, None] = {}
 
     def forged(self, text: str) -> None:
         """Tell that somebody wrote a file of the agent's; what was started by it is found by its unit."""
-        self._tell(MessageId.FORGED_FILE, f"{self._desk.me}: {text}.", NO_UNIT)
+        self._tell(MessageId.FORGED_FILE, f"{self._view.me}: {text}.", NO_UNIT)
 
     def forget(self, unit: UnitName) -> None:
         """Note that a unit has a grant."""
         self._rogues.pop(unit, None)
 
-    def look(self, unit: UnitName, seen: LocalUnit) -> None:
+    def reconcile(self, unit: UnitName, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit without a grant."""
-        desk, row = self._desk, self._desk.row(unit)
+        view, row = self._view, self._view.row(unit)
         if seen.is_unclear:
             return
-        if seen.is_down or not desk.is_settled or not self._is_known(row):
+        if seen.is_down or not view.is_settled or not self._is_known(row):
             self._rogues.pop(unit, None)
-        elif desk.me in row.found:
-            if desk.yields(unit) or self._is_stopped(row):
+        elif view.me in row.found:
+            if view.yields(unit) or self._is_stopped(row):
                 self._stop(unit, seen)
         elif unit not in self._rogues and seen.active != "deactivating" and seen.job not in DOWN_JOBS:
             self._rogues[unit] = None
@@ -54,27 +54,27 @@ class Strays:
 
     def _is_known(self, row: Row) -> bool:
         """Whether the log has the present annotation of this node, and not only an earlier one."""
-        own, known = self._desk.specs.get(row.unit), row.reports.get(self._desk.me)
-        return known is not None and (own is None or self._desk.state.specs.is_same(known, own))
+        own, known = self._view.specs.get(row.unit), row.reports.get(self._view.me)
+        return known is not None and (own is None or self._view.state.specs.is_same(known, own))
 
     def _is_stopped(self, row: Row) -> bool:
-        return row.desired is Desired.STOPPED and row.revision > row.found[self._desk.me]
+        return row.desired is Desired.STOPPED and row.revision > row.found[self._view.me]
 
     def _stop(self, unit: UnitName, seen: LocalUnit) -> None:
-        is_going = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._desk.is_stopping
-        if not is_going and unit not in self._desk.defiant:
-            self._desk.stop(unit)
+        is_going = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_stopping
+        if not is_going and unit not in self._view.stop_failed:
+            self._view.stop(unit)
 
     def _alarm(self, unit: UnitName, row: Row, seen: LocalUnit) -> None:
         holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
         held = f"{holders} holds it" if holders else "nobody holds it"
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
         what = "it is stopped" if is_stopped else f"RogueCopy=alarm; stop it there: systemctl stop {unit}"
-        text = f"'{unit}' runs on {self._desk.me} without a grant, and {held}: {what}."
+        text = f"'{unit}' runs on {self._view.me} without a grant, and {held}: {what}."
         self._tell(MessageId.ROGUE_COPY, text, unit)
         if is_stopped:
             self._stop(unit, seen)
 
     def _tell(self, message: MessageId, text: str, unit: UnitName) -> None:
-        self._desk.report(message, PRIORITY_ERROR, text, unit or None)
-        self._proposals.put(Alarm(node=self._desk.me, unit=unit, text=text), lambda _: None)
+        self._view.report(message, PRIORITY_ERROR, text, unit or None)
+        self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)

@@ -10,7 +10,7 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import Desk
+from synod.engine.context.view import NodeView
 from synod.model import adoption
 from synod.model.commands import Alarm
 from synod.model.rows import Row
@@ -19,11 +19,11 @@ PRIORITY_ERROR: Final = 3
 PRIORITY_WARNING: Final = 4
 
 
-class Drift:
+class SpecDrift:
     """Says each thing once for as long as it is so."""
 
-    def __init__(self, desk: Desk, proposals: Proposals) -> None:
-        self._desk = desk
+    def __init__(self, view: NodeView, proposals: Proposals) -> None:
+        self._view = view
         self._proposals = proposals
         self._is_leading = False
         self._differing: dict[UnitName, tuple[str, object]] = {}
@@ -32,37 +32,37 @@ class Drift:
     def lead(self, *, is_leading: bool) -> None:
         """Take office or leave it: a new leader repeats no alarm that the log has."""
         if is_leading and not self._is_leading:
-            self._conflicts = {alarm.unit: alarm.text for _, alarm in self._desk.state.alarms}
-            self._desk.touch(unit for unit, row in self._desk.state.rows.items() if row.found)
+            self._conflicts = {alarm.unit: alarm.text for _, alarm in self._view.state.alarms}
+            self._view.touch(unit for unit, row in self._view.state.rows.items() if row.found)
         self._is_leading = is_leading
 
-    def look(self, unit: UnitName) -> None:
+    def reconcile(self, unit: UnitName) -> None:
         """Look at a unit that something has touched."""
-        row = self._desk.state.rows.get(unit)
+        row = self._view.state.rows.get(unit)
         if row is not None:
             self._look_at_own(row)
             if self._is_leading:
                 self._look_for_conflict(row)
 
     def _look_at_own(self, row: Row) -> None:
-        unit, spec, mine = row.unit, row.spec, row.reports.get(self._desk.me)
-        if spec is None or mine is None or self._desk.state.specs.is_same(mine, spec):
+        unit, spec, mine = row.unit, row.spec, row.reports.get(self._view.me)
+        if spec is None or mine is None or self._view.state.specs.is_same(mine, spec):
             self._differing.pop(unit, None)
         elif self._differing.get(unit) != (mine, spec):
             self._differing[unit] = (mine, spec)
             text = (
                 f"The annotation of '{unit}' on this node differs from the one that counts in the cluster: "
                 "nothing of it is started here. Make them equal, or choose this one with: "
-                f"synodctl adopt {unit} --from {self._desk.me}"
+                f"synodctl adopt {unit} --from {self._view.me}"
             )
-            self._desk.report(MessageId.SPEC_DIFFERS, PRIORITY_WARNING, text, unit)
+            self._view.report(MessageId.SPEC_DIFFERS, PRIORITY_WARNING, text, unit)
 
     def _look_for_conflict(self, row: Row) -> None:
-        state = self._desk.state
+        state = self._view.state
         text = adoption.conflict(row, state.nodes, state.specs)
         if not text:
             self._conflicts.pop(row.unit, None)
         elif self._conflicts.get(row.unit) != text:
             self._conflicts[row.unit] = text
-            self._desk.report(MessageId.UNIT_CONFLICT, PRIORITY_ERROR, text, row.unit)
-            self._proposals.put(Alarm(node=self._desk.me, unit=row.unit, text=text), lambda _: None)
+            self._view.report(MessageId.UNIT_CONFLICT, PRIORITY_ERROR, text, row.unit)
+            self._proposals.put(Alarm(node=self._view.me, unit=row.unit, text=text), lambda _: None)

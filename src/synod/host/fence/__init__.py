@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Runs fence agents. registry.FenceRegister is the interface."""
+"""Runs fence agents. registry.FenceRegistry is the interface."""

@@ -15,7 +15,7 @@ from synod.host.fence.agent import PATH, Failed, FenceCommand, FenceResult
 DIRECTORY: Final = "/etc/synod/fence.d/"
 
 
-class FenceRegister:
+class FenceRegistry:
     """What ``load_fence`` has found, ready for use; build a new one when the files have changed."""
 
     def __init__(self, config: FenceConfig, *, path: str = PATH) -> None:

@@ -22,7 +22,7 @@ from synod.host.systemd.jobs import JobResult, Jobs
 from synod.host.systemd.list_units import Rows
 from synod.host.systemd.names import JOB, MANAGER, MATCHES, NAME, PATH, UNIT
 from synod.host.systemd.observer import Observer
-from synod.host.systemd.rate_limit import Pace
+from synod.host.systemd.rate_limit import RateLimit
 from synod.host.systemd.shim import plain
 from synod.host.systemd.unitstate import ListedUnit, UnitState, brief_state, job_of, listed_unit, unit_state
 from synod.host.systemd.unitstate import unit_path as path_of
@@ -50,7 +50,7 @@ class Manager:
         self._bus = bus
         self._observer = observer
         self._jobs = Jobs()
-        self._pace = Pace(self.ping)
+        self._pace = RateLimit(self.ping)
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
@@ -379,8 +379,8 @@ class Manager:
             self._jobs.removed(body[1], job)
             self._watches.job_removed(job.unit, job.result)
             self._observer.on_job_removed(job)
-            is_called_off = self._is_stopping and job.unit == SHUTDOWN_TARGET
-            if is_called_off or (not self._is_boot_over and job.unit.endswith(".target")):
+            is_canceled = self._is_stopping and job.unit == SHUTDOWN_TARGET
+            if is_canceled or (not self._is_boot_over and job.unit.endswith(".target")):
                 self._recheck.set()  # the default target goes by any name, and few targets end before it
         elif member == "Reloading":
             self._observer.on_reloading(bool(body[0]))

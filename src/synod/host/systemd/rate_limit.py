@@ -17,11 +17,11 @@ BURST: Final = 16
 """Jobs in one go, of which a feed may have to wait for all: on a busy node with 1,000 units 25 ms each."""
 REST_SEC: Final = 0.01
 """After a burst: PID 1 turns to its jobs only when it has nothing else to do."""
-PATIENCE_SEC: Final = 5.0
+TIMEOUT_SEC: Final = 5.0
 """With a PID 1, or a bus, that does not answer: the calls themselves will tell."""
 
 
-class Pace:
+class RateLimit:
     """``ping`` returns when PID 1 has answered."""
 
     def __init__(self, ping: Callable[[], Awaitable[None]]) -> None:
@@ -44,7 +44,7 @@ class Pace:
 
     async def _rest(self) -> None:
         with contextlib.suppress(SynodError, TimeoutError):
-            async with asyncio.timeout(PATIENCE_SEC):
+            async with asyncio.timeout(TIMEOUT_SEC):
                 await self._ping()  # it has taken the calls
                 await asyncio.sleep(REST_SEC)
                 await self._ping()  # and has run their jobs

@@ -32,7 +32,7 @@ def answer(loaded: Loaded, plan: Plan) -> Answer:
             where += [[node, role.name.capitalize()] for node, role in nodes]
     for where in resources.values():
         where.sort()
-    actions = [[deed.task, deed.resource, deed.node] for deed in plan.deeds]
+    actions = [[planned.task, planned.resource, planned.node] for planned in plan.actions]
     return {"resources": resources, "fenced": sorted(plan.fenced), "actions": actions}
 
 

@@ -11,7 +11,7 @@ from synod.base.codec import MalformedError
 from synod.base.ids import Term
 from synod.base.usec import Usec
 from synod.log.etcd.cache import Record
-from synod.log.etcd.election import Office
+from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Anchor, decode_value, encode_value, end_of
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.requests import (
@@ -35,13 +35,13 @@ from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 
 
-class Archive:
+class Compaction:
     """What the leader does so that etcd does not fill up."""
 
-    def __init__(self, state: State, reader: Reader, office: Office, record: Record) -> None:
+    def __init__(self, state: State, reader: Reader, election: Election, record: Record) -> None:
         self._state = state
         self._reader = reader
-        self._office = office
+        self._election = election
         self._record = record
         self._is_writing = False
         self._forget_at: Usec | None = None
@@ -62,7 +62,7 @@ class Archive:
             state=event.state,
         )
         self._record.shorten(snapshot)
-        if self._is_writing or not self._office.is_leading:
+        if self._is_writing or not self._election.is_leading:
             return
         data = encode_snapshot(snapshot)
         parts = [data[begin : begin + PART_BYTES_MAX] for begin in range(0, len(data), PART_BYTES_MAX)]
@@ -92,7 +92,7 @@ class Archive:
             else:
                 self._is_writing = False  # the host offers its state again
 
-        leads = is_created_at(self._state.keys.leader, self._office.created)
+        leads = is_created_at(self._state.keys.leader, self._election.created)
         self._state.ask(TXN, txn(*what, when=(leads, *when)), answered)
 
     def _write(self, anchor: Anchor, parts: list[bytes], number: int, before: Anchor | None) -> None:
@@ -126,11 +126,11 @@ class Archive:
     @property
     def deadline(self) -> Usec | None:
         """When etcd may forget a part of its history."""
-        return self._forget_at if self._office.is_leading else None
+        return self._forget_at if self._election.is_leading else None
 
     def tick(self) -> None:
         """Let etcd forget what is older than HISTORY_USEC."""
-        if not self._office.is_leading:
+        if not self._election.is_leading:
             self._forget_at = None
         elif self._forget_at is None:
             self._forget_later()

@@ -41,7 +41,7 @@ from synod.log.protocol.effects import TransferRejected
 _LIFE_LIMIT: Final = 1 << 62
 
 
-class Office:
+class Election:
     """Who leads, and this node's part in it."""
 
     def __init__(self, state: State) -> None:
@@ -97,10 +97,12 @@ class Office:
         elif self._holder is not None or self._act_at is None:
             self._vacate(None)
 
-    def see(self, key: Pair, heir: Pair | None) -> None:
+    def see(self, key: Pair, successor: Pair | None) -> None:
         """Take what has become of the leader's key."""
         if not key.version:
-            return self._vacate(NodeName(heir.value.decode(errors="replace")) if heir is not None else None)
+            return self._vacate(
+                NodeName(successor.value.decode(errors="replace")) if successor is not None else None
+            )
         if key.created != self.created:
             self._welcome(key)
         self._heard_at, self._modified = self._state.now, key.modified
@@ -122,12 +124,12 @@ class Office:
         self._act_at = state.now if is_stale else None
         return None
 
-    def _vacate(self, heir: NodeName | None) -> None:
+    def _vacate(self, successor: NodeName | None) -> None:
         """Let the heir stand at once, and the others soon, or later if there is an heir."""
         state = self._state
         self._holder, self._me, self.is_leading = None, None, False
-        wait = Usec(0) if heir in (None, state.name) else state.timing.election_min
-        self._act_at = state.now if heir == state.name else self._later(wait)
+        wait = Usec(0) if successor in (None, state.name) else state.timing.election_min
+        self._act_at = state.now if successor == state.name else self._later(wait)
 
     def _later(self, wait: Usec) -> Usec:
         """Say when to act after a while: not all at once, and the reluctant last."""
@@ -152,7 +154,7 @@ class Office:
             self._act_at = Usec(self._state.now + RETRY_USEC)
             keys, me = self._state.keys, self._state.name.encode()
             is_silent = is_written_at(keys.leader, self._modified)
-            question = txn(put(keys.heir, me), delete(keys.leader), when=(is_silent,))
+            question = txn(put(keys.successor, me), delete(keys.leader), when=(is_silent,))
             self._state.ask(TXN, question, lambda _: None)
 
     def _stand(self, answer: Answer | Refusal) -> None:
@@ -199,7 +201,7 @@ class Office:
             if isinstance(answer, Refusal):
                 state.effects.append(TransferRejected(to=to, reason=answer.reason))
 
-        self._leave(answered, put(state.keys.heir, to.encode()))
+        self._leave(answered, put(state.keys.successor, to.encode()))
 
     # Staying
 

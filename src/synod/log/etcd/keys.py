@@ -94,7 +94,7 @@ class Keys:
     def __init__(self, prefix: str) -> None:
         """Begin them with ``prefix``, which is this log's alone."""
         self.entries: Final = f"{prefix}/entries/"
-        self.heir: Final = f"{prefix}/heir"
+        self.successor: Final = f"{prefix}/heir"
         self.leader: Final = f"{prefix}/leader"
         self.marks: Final = f"{prefix}/marks"
         self.newest: Final = f"{prefix}/newest"

@@ -27,10 +27,10 @@ from synod.base.ids import Index, NodeName, Term
 from synod.base.machine import Entropy
 from synod.base.usec import Usec
 from synod.log.etcd.cache import Record
-from synod.log.etcd.compaction import Archive
-from synod.log.etcd.election import Office
+from synod.log.etcd.compaction import Compaction
+from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Keys
-from synod.log.etcd.read_index import Looks
+from synod.log.etcd.read_index import ReadIndex
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.state import State
 from synod.log.etcd.timing import VACANCY_USEC
@@ -91,12 +91,12 @@ class EtcdLog:
         self._state = State(
             name=name, keys=Keys(prefix), entropy=entropy, timing=timing if timing is not None else Timing()
         )
-        self._office = Office(self._state)
+        self._election = Election(self._state)
         self._record = Record(durable)
-        self._reader = Reader(self._state, self._office, self._record, may_be_empty=is_new)
-        self._looks = Looks(self._state, self._reader, self._office)
-        self._writer = Writer(self._state, self._reader, self._office)
-        self._archive = Archive(self._state, self._reader, self._office, self._record)
+        self._reader = Reader(self._state, self._election, self._record, may_be_empty=is_new)
+        self._looks = ReadIndex(self._state, self._reader, self._election)
+        self._writer = Writer(self._state, self._reader, self._election)
+        self._archive = Compaction(self._state, self._reader, self._election, self._record)
         self._is_started = False
         self._was_quorate = False
         self._seen = self._outward
@@ -109,26 +109,26 @@ class EtcdLog:
     @property
     def is_reluctant(self) -> bool:
         """Whether this node lets the others stand for the office first."""
-        return self._office.is_reluctant
+        return self._election.is_reluctant
 
     @is_reluctant.setter
     def is_reluctant(self, value: bool) -> None:
-        self._office.is_reluctant = value
+        self._election.is_reluctant = value
 
     @property
     def role(self) -> Role:
         """Role now: leader or follower."""
-        return Role.LEADER if self._office.is_leading else Role.FOLLOWER
+        return Role.LEADER if self._election.is_leading else Role.FOLLOWER
 
     @property
     def term(self) -> Term:
         """Of the newest leader."""
-        return self._office.term
+        return self._election.term
 
     @property
     def leader(self) -> NodeName | None:
         """Who leads, as far as read here."""
-        return self._office.leader
+        return self._election.leader
 
     @property
     def vacancy(self) -> Usec:
@@ -161,7 +161,7 @@ class EtcdLog:
             return Usec(0)
         if self._state.damage:
             return None
-        parts = (self._office, self._reader, self._looks, self._archive)
+        parts = (self._election, self._reader, self._looks, self._archive)
         return min((part.deadline for part in parts if part.deadline is not None), default=None)
 
     # Events
@@ -190,7 +190,7 @@ class EtcdLog:
     def _digest(self, event: Event) -> None:
         match event:
             case Tick():
-                for part in (self._office, self._reader, self._looks, self._archive):
+                for part in (self._election, self._reader, self._looks, self._archive):
                     part.tick()
             case Answered():
                 self._state.answered(event)
@@ -201,7 +201,7 @@ class EtcdLog:
             case Compact():
                 self._archive.compact(event)
             case TransferLeadership(to=to):
-                self._office.transfer(to)
+                self._election.transfer(to)
             case ChangeMembership():
                 self._refuse(event)
             case SnapshotPersisted() | PersistFailed():
@@ -237,7 +237,7 @@ class EtcdLog:
         """Tell what changed as seen from outside, and answer those whose time has come."""
         state = self._state
         if state.damage:
-            self._office.resign()
+            self._election.resign()
         self._writer.settle()
         if self._outward != self._seen:
             self._seen = self._outward
@@ -246,7 +246,7 @@ class EtcdLog:
                     role=self.role,
                     term=self.term,
                     leader=self.leader,
-                    confirmed_at=self._office.confirmed_at,
+                    confirmed_at=self._election.confirmed_at,
                 )
             )
         self._looks.settle()

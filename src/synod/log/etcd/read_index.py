@@ -10,26 +10,26 @@ stuck. While this node leads, a look now and then writes its key as well (office
 from typing import Final
 
 from synod.base.usec import Usec
-from synod.log.etcd.election import Office
+from synod.log.etcd.election import Election
 from synod.log.etcd.keys import after
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.requests import TXN, is_created_at, read, txn
 from synod.log.etcd.responses import Answer, Pair
 from synod.log.etcd.state import Refusal, State
-from synod.log.etcd.timing import LOOK_PATIENCE_USEC, LOOK_USEC
+from synod.log.etcd.timing import LOOK_TIMEOUT_USEC, LOOK_USEC
 from synod.log.protocol.effects import ReadFailed, ReadReady
 from synod.log.protocol.timing import PENDING_READS_MAX
 
 _NOTHING: Final = Pair(key="", value=b"", created=0, modified=0, version=0)
 
 
-class Looks:
+class ReadIndex:
     """What this node asks of etcd, and those on this node who wait for it."""
 
-    def __init__(self, state: State, reader: Reader, office: Office) -> None:
+    def __init__(self, state: State, reader: Reader, election: Election) -> None:
         self._state = state
         self._reader = reader
-        self._office = office
+        self._election = election
         self.is_quorate = False
         """Whether etcd answers."""
 
@@ -55,8 +55,8 @@ class Looks:
         if self._silent_since is None or not self.is_quorate:
             return None
         timing = self._state.timing
-        if self._office.is_leading:  # its election was an answer too
-            return Usec(max(self._silent_since, self._office.taken_at) + timing.election_min)
+        if self._election.is_leading:  # its election was an answer too
+            return Usec(max(self._silent_since, self._election.taken_at) + timing.election_min)
         return Usec(self._silent_since + timing.election_max)
 
     def tick(self) -> None:
@@ -65,8 +65,8 @@ class Looks:
         for token in [token for token, until in self._until.items() if until <= now]:
             self._fail(token)
         if cut_off_at is not None and cut_off_at <= now:
-            if self._office.is_leading:
-                self._office.resign()
+            if self._election.is_leading:
+                self._election.resign()
             else:
                 self.is_quorate = False
         if self._look_at <= now and not self._is_looking:
@@ -77,7 +77,7 @@ class Looks:
     def ask(self, token: int) -> None:
         """Take a read of a caller on this node."""
         # Who has just been elected was answered, though not by a look.
-        is_quorate = self.is_quorate or self._office.is_leading
+        is_quorate = self.is_quorate or self._election.is_leading
         if not is_quorate or len(self._until) >= PENDING_READS_MAX:
             self._state.effects.append(ReadFailed(token=token))
             return
@@ -100,16 +100,16 @@ class Looks:
     # Looks
 
     def _look(self) -> None:
-        state, office = self._state, self._office
+        state, election = self._state, self._election
         tokens, self._waiting = self._waiting, []
-        began_at, mark, created = state.now, office.mark, office.created if office.is_leading else None
+        began_at, mark, created = state.now, election.mark, election.created if election.is_leading else None
         self._is_looking = True
         self._silent_since = self._silent_since if self._silent_since is not None else began_at
         self._look_at = Usec(began_at + LOOK_USEC)
         head = read(state.keys.leader, after(state.keys.newest))
         question = txn(head)
         if mark:
-            leads = is_created_at(state.keys.leader, office.created)
+            leads = is_created_at(state.keys.leader, election.created)
             question = txn(*mark, head, when=(leads,), otherwise=(head,))
 
         def answered(answer: Answer | Refusal) -> None:
@@ -120,12 +120,12 @@ class Looks:
                 return
             self.is_quorate, self._silent_since = True, None
             if mark and answer.succeeded:
-                office.marked(began_at)
+                election.marked(began_at)
             self._learn(answer, tokens, created)
             if self._waiting:
                 self._look()
 
-        state.ask(TXN, question, answered, LOOK_PATIENCE_USEC)
+        state.ask(TXN, question, answered, LOOK_TIMEOUT_USEC)
 
     def _learn(self, answer: Answer, tokens: list[int], created: int | None) -> None:
         """Draw the conclusions; ``created`` is the term of this node's office when it asked."""
@@ -142,7 +142,7 @@ class Looks:
         is_missing = (
             newest.version > self._reader.batches
             or marks.version > self._reader.marks
-            or bool(leader.version) is self._office.is_vacant
+            or bool(leader.version) is self._election.is_vacant
         )
         self._watch_the_watch(is_missing=is_missing)
 

@@ -16,7 +16,7 @@ from synod.base.codec import MalformedError
 from synod.base.ids import Index, Term
 from synod.base.usec import Usec
 from synod.log.etcd.cache import Place, Record, Trail
-from synod.log.etcd.election import Office
+from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Anchor, Batch, after, decode_value, end_of
 from synod.log.etcd.requests import TXN, WATCH, read, txn, watch
 from synod.log.etcd.responses import Answer, Pair
@@ -48,10 +48,10 @@ class _Picture:
 class Reader:
     """Delivers entries in their order, each once."""
 
-    def __init__(self, state: State, office: Office, record: Record, *, may_be_empty: bool) -> None:
+    def __init__(self, state: State, election: Election, record: Record, *, may_be_empty: bool) -> None:
         self._may_be_empty = may_be_empty
         self._state = state
-        self._office = office
+        self._election = election
         self._record = record
         self.revision = 0
         """Everything that was written up to here is delivered: no watch is trusted beyond the last batch."""
@@ -171,7 +171,7 @@ class Reader:
             return self._fail_forgotten()
         self.revision = self.seen = picture.revision
         self.marks = picture.marks
-        self._office.begin(picture.leader, picture.anchor.base)
+        self._election.begin(picture.leader, picture.anchor.base)
         self._follow()
 
     def _install(self, picture: _Picture) -> bool:
@@ -234,7 +234,7 @@ class Reader:
         self.revision = revision if written else self.revision
         self.seen = revision
         if keys.leader in pairs:
-            self._office.see(pairs[keys.leader], pairs.get(keys.heir))
+            self._election.see(pairs[keys.leader], pairs.get(keys.successor))
         return True
 
     def _deliver(self, pair: Pair) -> bool:

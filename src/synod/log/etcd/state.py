@@ -12,7 +12,7 @@ from synod.base.usec import Usec
 from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import WATCH, Json
 from synod.log.etcd.responses import Answer, read_answer
-from synod.log.etcd.timing import PATIENCE_USEC
+from synod.log.etcd.timing import TIMEOUT_USEC
 from synod.log.protocol.effects import Ask, Effect, StorageFailed
 from synod.log.protocol.events import Answered, Outcome
 from synod.log.protocol.timing import Timing
@@ -47,14 +47,14 @@ class State:
         self._open: dict[int, Then] = {}
         self._watch = 0
 
-    def ask(self, path: str, body: Json, then: Then, patience: Usec = PATIENCE_USEC) -> None:
+    def ask(self, path: str, body: Json, then: Then, timeout_usec: Usec = TIMEOUT_USEC) -> None:
         """Ask etcd; ``then`` gets the answer, or each of them when it is a watch."""
         self._asked += 1
         if path == WATCH:
             self._open.pop(self._watch, None)
             self._watch = self._asked
         self._open[self._asked] = then
-        self.effects.append(Ask(call=self._asked, path=path, body=body, patience=patience))
+        self.effects.append(Ask(call=self._asked, path=path, body=body, timeout_usec=timeout_usec))
 
     def answered(self, event: Answered) -> None:
         """Pass an answer on to whoever asked; one that makes no sense leaves the outcome unknown."""

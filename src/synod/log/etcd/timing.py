@@ -29,10 +29,10 @@ RETRY_USEC: Final = Usec(100 * USEC_PER_MSEC)
 leases are running out while etcd elects one.
 """
 
-LOOK_PATIENCE_USEC: Final = Usec(500 * USEC_PER_MSEC)
+LOOK_TIMEOUT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """How long a look is waited for: then the next member of etcd is asked, before a leader has to resign."""
 
-PATIENCE_USEC: Final = Usec(5 * USEC_PER_SEC)
+TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long everything else is waited for: an election of etcd's and a slow disk fit in."""
 
 HISTORY_USEC: Final = Usec(300 * USEC_PER_SEC)

@@ -8,7 +8,7 @@ its outcome is unknown, so is that of its proposals, and whoever repeats one nam
 from collections import deque
 from typing import Final
 
-from synod.log.etcd.election import Office
+from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Batch, Proposal, encode_value
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.requests import TXN, is_created_at, put, txn
@@ -30,10 +30,10 @@ _LIFE_LIMIT: Final = 1 << 62
 class Writer:
     """The proposals of this node whose outcome is open."""
 
-    def __init__(self, state: State, reader: Reader, office: Office) -> None:
+    def __init__(self, state: State, reader: Reader, election: Election) -> None:
         self._state = state
         self._reader = reader
-        self._office = office
+        self._election = election
         self._life = state.entropy.below(_LIFE_LIMIT)
         self._number = 0
         self._open: dict[ReqId, None] = {}
@@ -75,7 +75,7 @@ class Writer:
         self._number += 1
         name = state.keys.entry(self._reader.revision, state.name, self._life, self._number)
         entries = tuple(Proposal(req=one.req, payload=one.payload) for one in batch)
-        value = encode_value(Batch(term=self._office.term, entries=entries))
+        value = encode_value(Batch(term=self._election.term, entries=entries))
 
         def answered(answer: Answer | Refusal) -> None:
             self._is_writing = False

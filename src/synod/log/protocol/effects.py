@@ -79,7 +79,7 @@ class Ask:
     body: Mapping[str, object] = field(repr=False)
     """Plain values, as JSON has them."""
 
-    patience: Usec
+    timeout_usec: Usec
     """How long an answer is of use; of no meaning to a stream."""
 
 

@@ -14,7 +14,7 @@ from synod.log.protocol.snapshot import Snapshot
 from synod.log.raft.state import State
 
 
-class Archive:
+class Compaction:
     """Snapshots that are being written."""
 
     def __init__(self, state: State, tail_bytes: int) -> None:

@@ -19,16 +19,16 @@ from synod.log.protocol.messages import (
     SnapshotReceived,
     StaleTerm,
 )
-from synod.log.raft.compaction import Archive
+from synod.log.raft.compaction import Compaction
 from synod.log.raft.election import Election
 from synod.log.raft.snapshot_transfer import Incoming
 from synod.log.raft.state import State
 
 
-class Following:
+class Follower:
     """How far this node's log agrees with the leader's."""
 
-    def __init__(self, state: State, election: Election, archive: Archive) -> None:
+    def __init__(self, state: State, election: Election, archive: Compaction) -> None:
         self._state = state
         self._election = election
         self._archive = archive

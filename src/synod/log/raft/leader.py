@@ -31,7 +31,7 @@ class Leadership:
         self._excused_until = state.now
         self._transfer: tuple[NodeName, Usec] | None = None  # to whom, until when
         self._is_transfer_sent = False
-        self._farewell: int | None = None  # the first round that tells of this node's committed demotion
+        self._departure: int | None = None  # the first round that tells of this node's committed demotion
         self._open_bytes = sum(len(entry.payload) for entry in state.log.between(Index(state.commit + 1),
                                                                                  state.log.last_index))
         state.leader = state.name
@@ -132,10 +132,10 @@ class Leadership:
         state = self._state
         if state.is_voter or state.views.changed_at > state.commit:
             return False
-        if self._farewell is None:
+        if self._departure is None:
             self.heartbeat()
-            self._farewell = self.replication.round
-        return self.replication.answered_round() >= self._farewell
+            self._departure = self.replication.round
+        return self.replication.answered_round() >= self._departure
 
     def retire(self) -> None:
         """Let the voter that holds most take over at once, after this node's own removal."""

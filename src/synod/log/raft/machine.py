@@ -77,11 +77,11 @@ from synod.log.protocol.messages import (
 )
 from synod.log.protocol.timing import TAIL_BYTES, Timing
 from synod.log.raft.clients import Clients
-from synod.log.raft.compaction import Archive
+from synod.log.raft.compaction import Compaction
 from synod.log.raft.election import Election
-from synod.log.raft.follower import Following
+from synod.log.raft.follower import Follower
 from synod.log.raft.leader import Leadership
-from synod.log.raft.soft_state import Outward
+from synod.log.raft.soft_state import SoftState
 from synod.log.raft.state import State
 
 
@@ -103,16 +103,16 @@ class Raft:
         self._state = State(name=name, timing=timing if timing is not None else Timing(), entropy=entropy,
                             durable=durable, initial=initial if initial is not None else Configuration())
         self._known_commit = durable.hard_state.commit
-        self._archive = Archive(self._state, tail_bytes)
+        self._archive = Compaction(self._state, tail_bytes)
         self._election = Election(self._state)
-        self._following = Following(self._state, self._election, self._archive)
+        self._following = Follower(self._state, self._election, self._archive)
         self._leading: Leadership | None = None
         self._clients = Clients(self._state)
         self._is_started = False
         self._has_failed = False
         self._was_late = False
         self._excused_until = Usec(0)
-        self._outward = Outward(self._state, self._election)
+        self._outward = SoftState(self._state, self._election)
 
     @property
     def timing(self) -> Timing:
@@ -229,7 +229,7 @@ class Raft:
             self._start()
         for one in event.events if isinstance(event, Several) else (event,):
             self._digest(one, deadline)
-            self._settle_office()
+            self._settle_leadership()
         self._settle()
         effects, state.effects = tuple(state.effects), []
         return effects
@@ -352,7 +352,7 @@ class Raft:
 
     # Conclusions
 
-    def _settle_office(self) -> None:
+    def _settle_leadership(self) -> None:
         """Take office, or leave it."""
         state = self._state
         if state.posture is Role.PRE_CANDIDATE and self._election.is_won:
@@ -382,7 +382,7 @@ class Raft:
         if leading.say_goodbye():
             leading.retire()
             self._state.become_follower(self._state.term, None)
-            self._settle_office()
+            self._settle_leadership()
 
     # Peers
 

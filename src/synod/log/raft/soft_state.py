@@ -7,7 +7,7 @@ from synod.log.raft.election import Election
 from synod.log.raft.state import State
 
 
-class Outward:
+class SoftState:
     """The last that was told."""
 
     def __init__(self, state: State, election: Election) -> None:

@@ -62,7 +62,7 @@ from synod.log.runtime.history import History
 from synod.log.runtime.host import Host
 from synod.log.runtime.ordered import (
     BEGINNING,
-    PATIENCE,
+    TIMEOUT_USEC,
     BusyError,
     OutcomeUnknownError,
     Position,
@@ -86,13 +86,13 @@ class Questions(Generic[KeyT, AnswerT]):
         self._due: dict[KeyT, float] = {}
         self._alarm: asyncio.TimerHandle | None = None  # rings when the first is due, or before
 
-    async def ask(self, key: KeyT, put: Callable[[], None], patience: Usec) -> AnswerT:
+    async def ask(self, key: KeyT, put: Callable[[], None], timeout_usec: Usec) -> AnswerT:
         """Put a question and wait for its answer."""
         if key in self._open:
             raise UsageError(f"somebody waits for {key} already")
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[AnswerT] = loop.create_future()
-        self._open[key], self._due[key] = answer, loop.time() + patience / USEC_PER_SEC
+        self._open[key], self._due[key] = answer, loop.time() + timeout_usec / USEC_PER_SEC
         if self._alarm is None or self._due[key] < self._alarm.when():
             self._arm(loop, self._due[key])
         try:
@@ -164,7 +164,7 @@ class Numbers:
         return number + WINDOW <= self._last
 
 
-class Performer(Protocol):
+class Executor(Protocol):
     """Carries out what one engine's core asks of the world, and answers with events."""
 
     def start(self, feed: Callable[[Event], None]) -> None:
@@ -180,10 +180,10 @@ class Performer(Protocol):
 class Driver:
     """One member's end of the log, from start() to stop(); see OrderedLog."""
 
-    def __init__(self, core: LogCore, performer: Performer, *, name: NodeName, boot: str) -> None:
+    def __init__(self, core: LogCore, executor: Executor, *, name: NodeName, boot: str) -> None:
         """Prepare; ``boot`` is another one at every start, for it tells this life's requests from others."""
         self._core = core
-        self._performer = performer
+        self._executor = executor
         self._name = name
         self._boot = boot
         self._tokens = count(1)
@@ -200,7 +200,7 @@ class Driver:
 
     def start(self) -> None:
         """Take part from now on."""
-        self._performer.start(self._feed)
+        self._executor.start(self._feed)
         self._host.feed(Tick())
 
     async def stop(self) -> None:
@@ -209,18 +209,18 @@ class Driver:
         for questions in (self._appends, self._barriers, self._changes, self._transfers):
             questions.abandon()
         self._history.close()
-        await self._performer.stop()
+        await self._executor.stop()
 
     # Callers
 
     async def append(
-        self, payload: bytes, *, req: ReqId | None = None, patience: Usec = PATIENCE
+        self, payload: bytes, *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
         """Put a payload into the log; see OrderedLog."""
-        return await self.append_batch((payload,), req=req, patience=patience)
+        return await self.append_batch((payload,), req=req, timeout_usec=timeout_usec)
 
     async def append_batch(
-        self, payloads: Sequence[bytes], *, req: ReqId | None = None, patience: Usec = PATIENCE
+        self, payloads: Sequence[bytes], *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
         """Put payloads into the log, all or none; see OrderedLog."""
         self._check_storage()
@@ -230,27 +230,27 @@ class Driver:
         if req is not None:
             if req.boot == self._boot and self._numbers.is_forgotten(req.seq):
                 raise OutcomeUnknownError("nobody can tell any more whether the payload was committed", req)
-            return await self._append(req, payload, patience)
+            return await self._append(req, payload, timeout_usec)
         req = ReqId(client=self._name, boot=self._boot, seq=self._numbers.take())
         try:
-            return await self._append(req, payload, patience)
+            return await self._append(req, payload, timeout_usec)
         except (NotQuorateError, BusyError):
             self._numbers.give_back(req.seq)
             raise
 
-    async def _append(self, req: ReqId, payload: bytes, patience: Usec) -> Position:
+    async def _append(self, req: ReqId, payload: bytes, timeout_usec: Usec) -> Position:
         proposal = Propose(req=req, payload=payload)
-        return await self._appends.ask(req, lambda: self._feed(proposal), patience)
+        return await self._appends.ask(req, lambda: self._feed(proposal), timeout_usec)
 
     def stream(self, after: Position = BEGINNING) -> AsyncIterator[StreamEvent]:
         """Yield everything after a position; see OrderedLog."""
         return self._history.read(after)
 
-    async def barrier(self, *, patience: Usec = PATIENCE) -> Position:
+    async def barrier(self, *, timeout_usec: Usec = TIMEOUT_USEC) -> Position:
         """Wait until everything acknowledged before is delivered here; see OrderedLog."""
         self._check_storage()
         event = ReadIndexRequest(token=next(self._tokens))
-        return await self._barriers.ask(event.token, lambda: self._feed(event), patience)
+        return await self._barriers.ask(event.token, lambda: self._feed(event), timeout_usec)
 
     def snapshot(self, at: Position, state: bytes) -> None:
         """Replace everything up to and with ``at`` by the state that results from it."""
@@ -260,15 +260,15 @@ class Driver:
         self._feed(Compact(index=at.index, state=state))
 
     async def change(
-        self, operation: Operation, node: NodeName, *, patience: Usec = PATIENCE
+        self, operation: Operation, node: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Configuration:
         """Change the members by one, on the leader; see OrderedLog."""
         event = ChangeMembership(operation=operation, node=node)
-        return await self._changes.ask((operation, node), lambda: self._feed(event), patience)
+        return await self._changes.ask((operation, node), lambda: self._feed(event), timeout_usec)
 
-    async def transfer_leadership(self, to: NodeName, *, patience: Usec = PATIENCE) -> None:
+    async def transfer_leadership(self, to: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC) -> None:
         """Let a certain voter lead, on the leader; see OrderedLog."""
-        await self._transfers.ask(to, lambda: self._feed(TransferLeadership(to=to)), patience)
+        await self._transfers.ask(to, lambda: self._feed(TransferLeadership(to=to)), timeout_usec)
 
     @property
     def members(self) -> Configuration:
@@ -333,7 +333,7 @@ class Driver:
             case StorageFailed():
                 self._has_failed = True
             case _:
-                self._performer.perform(effect)
+                self._executor.perform(effect)
 
     def _committed(self, effect: Committed) -> None:
         self._last = Position(effect.index, len(unpack(effect.payload)) - 1, effect.term)

@@ -53,7 +53,7 @@ class Peer:
     """Of its certificate."""
 
 
-class RaftPerformer:
+class RaftExecutor:
     """Disk and streams of one member."""
 
     def __init__(
@@ -170,13 +170,13 @@ class RaftPerformer:
 
 
 def open_log(
-    performer: RaftPerformer, founders: tuple[NodeName, ...], timing: Timing | None = None
+    executor: RaftExecutor, founders: tuple[NodeName, ...], timing: Timing | None = None
 ) -> Driver:
     """Return this member's end of the log, still to be started.
 
     ``founders`` are the first members, the same at every start; nobody on a node that is added later.
     """
-    name = performer.pool.node
-    core = Raft(name=name, entropy=SystemEntropy(), timing=timing, durable=performer.durable,
+    name = executor.pool.node
+    core = Raft(name=name, entropy=SystemEntropy(), timing=timing, durable=executor.durable,
                 initial=Configuration.of(voters=founders))
-    return Driver(core, performer, name=name, boot=secrets.token_hex(8))
+    return Driver(core, executor, name=name, boot=secrets.token_hex(8))

@@ -18,7 +18,7 @@ from synod.log.runtime.driver import Driver
 from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 
 
-class EtcdPerformer:
+class EtcdExecutor:
     """One member's way to etcd."""
 
     def __init__(self, endpoints: Sequence[Endpoint], tls: ssl.SSLContext | None) -> None:
@@ -41,7 +41,7 @@ class EtcdPerformer:
         await self._gateway.stop()
 
 
-def open_log(performer: EtcdPerformer, name: NodeName, prefix: str, *, is_new: bool) -> Driver:
+def open_log(executor: EtcdExecutor, name: NodeName, prefix: str, *, is_new: bool) -> Driver:
     """Return a member's end of the log below ``prefix``, still to be started; ``is_new`` as in EtcdLog."""
     core = EtcdLog(name=name, prefix=prefix, entropy=SystemEntropy(), is_new=is_new)
-    return Driver(core, performer, name=name, boot=secrets.token_hex(8))
+    return Driver(core, executor, name=name, boot=secrets.token_hex(8))

@@ -126,7 +126,7 @@ class Gateway:
         question = json.dumps(effect.body).encode()
         connection: HttpConnection | None = None
         try:
-            async with asyncio.timeout(effect.patience / USEC_PER_SEC):
+            async with asyncio.timeout(effect.timeout_usec / USEC_PER_SEC):
                 response: Response | None = None
                 while response is None:
                     is_fresh = not self._idle
@@ -251,9 +251,9 @@ class Gateway:
                 if untried:
                     endpoint = untried.pop(0)
                     waiting[self._spawn(_dial(endpoint))] = endpoint
-                patience = COMPANY_USEC / USEC_PER_SEC if untried else None
+                timeout_usec = COMPANY_USEC / USEC_PER_SEC if untried else None
                 done, _ = await asyncio.wait(
-                    waiting, timeout=patience, return_when=asyncio.FIRST_COMPLETED
+                    waiting, timeout=timeout_usec, return_when=asyncio.FIRST_COMPLETED
                 )
                 for task in done:
                     endpoint, error = waiting.pop(task), task.exception()

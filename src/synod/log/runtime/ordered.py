@@ -30,7 +30,7 @@ from synod.log.protocol.effects import Install, QuorumLost, QuorumRegained, Role
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.membership import Configuration, Operation
 
-PATIENCE: Final = Usec(10 * USEC_PER_SEC)
+TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 """How long a caller waits who does not say: a leader is lost and another elected in a fraction of it."""
 
 
@@ -100,12 +100,12 @@ class OutcomeUnknownError(IndefiniteError):
 class OrderedLog(Protocol):
     """One member's end of the log.
 
-    Whatever waits does so for ``patience`` at the most. Errors besides those named, both definite:
+    Whatever waits does so for ``timeout_usec`` at the most. Errors besides those named, both definite:
     NotQuorateError when no leader with a majority is known, StorageError once this member's disk has failed.
     """
 
     async def append(
-        self, payload: bytes, *, req: ReqId | None = None, patience: Usec = PATIENCE
+        self, payload: bytes, *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
         """Put a payload into the log; return its place once it is committed.
 
@@ -114,7 +114,7 @@ class OrderedLog(Protocol):
         """
 
     async def append_batch(
-        self, payloads: Sequence[bytes], *, req: ReqId | None = None, patience: Usec = PATIENCE
+        self, payloads: Sequence[bytes], *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
         """Put payloads into the log, all or none, with nothing between them; return the last one's place.
 
@@ -128,7 +128,7 @@ class OrderedLog(Protocol):
         beyond ``after``, and later when the reader has fallen behind that far. Ends when this member stops.
         """
 
-    async def barrier(self, *, patience: Usec = PATIENCE) -> Position:
+    async def barrier(self, *, timeout_usec: Usec = TIMEOUT_USEC) -> Position:
         """Wait until everything that was acknowledged anywhere before this call is delivered here."""
 
     def snapshot(self, at: Position, state: bytes) -> None:
@@ -139,14 +139,14 @@ class OrderedLog(Protocol):
         """Who votes and who listens, as in effect here."""
 
     async def change(
-        self, operation: Operation, node: NodeName, *, patience: Usec = PATIENCE
+        self, operation: Operation, node: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Configuration:
         """Change the members by one, on the leader; return who they are then. Raises RefusedError.
 
         IndefiniteError: the change may still come.
         """
 
-    async def transfer_leadership(self, to: NodeName, *, patience: Usec = PATIENCE) -> None:
+    async def transfer_leadership(self, to: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC) -> None:
         """Let a certain voter lead, on the leader; raise RefusedError when leadership stays here."""
 
     @property

@@ -272,8 +272,8 @@ def go_with(item: Item, colocation: Colocation) -> None:
     if not primary.is_assigned:
         primary.assign("", stops=True)
     item.follow(primary, colocation)
-    is_wish = colocation.dependent_role >= Role.PROMOTED or -INFINITY < colocation.score < 0
-    if is_wish and not item.draft.has_choice(item.table):
+    is_preference = colocation.dependent_role >= Role.PROMOTED or -INFINITY < colocation.score < 0
+    if is_preference and not item.draft.has_choice(item.table):
         item.table = before
 
 

@@ -320,7 +320,7 @@ class Spread:
     """The node attribute that makes up a place, such as a zone; empty for the node itself."""
     most: int = 1
     """How many may be in one place; 0 for as many as it takes when they are spread evenly."""
-    is_wish: bool = False
+    is_preference: bool = False
     """Whether it gives way where it would leave no node."""
 
 

@@ -128,9 +128,9 @@ def apply(draft: Draft, first: Action, then: Action, seen: tuple[bool, bool], ru
     """Apply one rule to two actions, and have their neighbours looked at if one has changed."""
     before = first.is_needed, first.can_run, first.migrates
     after = then.is_needed, then.can_run, then.migrates, then.is_formal
-    deed = _DEEDS.get(rule)
-    if deed is not None:
-        deed(first, then, seen)
+    planned = _ACTIONS.get(rule)
+    if planned is not None:
+        planned(first, then, seen)
     if (first.is_needed, first.can_run, first.migrates) != before:
         _tell(draft, first)
     if (then.is_needed, then.can_run, then.migrates, then.is_formal) != after:
@@ -203,7 +203,7 @@ def _forbid(first: Action, then: Action, _: tuple[bool, bool]) -> None:
     then.can_run = False
 
 
-_DEEDS: Final = {
+_ACTIONS: Final = {
     PULLS: _pull, BLOCKS: _block_then, RESTARTS: _couple, PUSHES: _push, DEMOTES: _demote,
     MIGRATES: _migrate, REPLACES: _replace, ONE_WAY: _forbid,
 }  # fmt: skip

@@ -89,8 +89,12 @@ class Search:
 
     def _in_the_way(self, block: Block, node: str) -> Iterator[Block]:
         """Yield those that could leave so that a block can come: on the node, or of a set that is full."""
-        rivals = {rival for leaf in block.leaves for rival in self.draft.crowds.rivals(leaf, node)}
-        near = {self.owner[rival]: None for rival in sorted(rivals) if rival in self.owner}
+        conflicts = {
+            conflicting for leaf in block.leaves for conflicting in self.draft.crowds.conflicts(leaf, node)
+        }
+        near = {
+            self.owner[conflicting]: None for conflicting in sorted(conflicts) if conflicting in self.owner
+        }
         for victim in {**self.on[node], **near}:
             if victim.node and victim not in self.moved:
                 yield victim

@@ -23,7 +23,7 @@ class Crowd:
     """How many may have the same value."""
     values: dict[str, str]
     """Node -> what counts as its place; a node without one may run any number."""
-    is_wish: bool
+    is_preference: bool
     count: Counter[str] = field(default_factory=Counter)
 
     def is_full(self, node: str) -> bool:
@@ -51,15 +51,15 @@ class Crowds:
 
     def thin(self, resource: str, table: Table, has_choice: Callable[[Table], bool]) -> Table:
         """Rule out the nodes that are full for a resource; musts before wishes, which leave a choice."""
-        for crowd in sorted(self._of.get(resource, ()), key=lambda crowd: crowd.is_wish):
+        for crowd in sorted(self._of.get(resource, ()), key=lambda crowd: crowd.is_preference):
             left = {node: -INFINITY if crowd.is_full(node) else score for node, score in table.items()}
-            if not crowd.is_wish or has_choice(left):
+            if not crowd.is_preference or has_choice(left):
                 table = left
         return table
 
     def is_full(self, resource: str, node: str) -> bool:
         """Return whether a node's place has as many members of a resource's sets as it may have."""
-        return any(crowd.is_full(node) and not crowd.is_wish for crowd in self._of.get(resource, ()))
+        return any(crowd.is_full(node) and not crowd.is_preference for crowd in self._of.get(resource, ()))
 
     def density(self, resource: str, node: str) -> int:
         """Return how many of its sets' members are at a node's place already."""
@@ -67,9 +67,11 @@ class Crowds:
             crowd.count[crowd.values[node]] for crowd in self._of.get(resource, ()) if node in crowd.values
         )
 
-    def rivals(self, resource: str, node: str) -> set[str]:
+    def conflicts(self, resource: str, node: str) -> set[str]:
         """Return the resources one of which would have to leave before this one can go to a node."""
-        crowds = [crowd for crowd in self._of.get(resource, ()) if crowd.is_full(node) and not crowd.is_wish]
+        crowds = [
+            crowd for crowd in self._of.get(resource, ()) if crowd.is_full(node) and not crowd.is_preference
+        ]
         return {member for crowd in crowds for member in crowd.members if member != resource}
 
 
@@ -77,7 +79,7 @@ def _crowd(spread: Spread, cluster: Cluster) -> Crowd:
     values = {node.name: value for node in cluster.nodes if (value := _value(node, spread.attribute))}
     places = {values[node.name] for node in cluster.nodes if node.is_usable and node.name in values}
     even = -(-len(spread.members) // max(len(places), 1))
-    return Crowd(frozenset(spread.members), spread.most or even, values, spread.is_wish)
+    return Crowd(frozenset(spread.members), spread.most or even, values, spread.is_preference)
 
 
 def _value(node: Node, attribute: str) -> str:

@@ -19,7 +19,7 @@ from synod.planner.core.working_set import Action, Draft, Item, Link
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Deed:
+class PlannedAction:
     """One thing to be done, and why: a word, perhaps with a colon and what it is about."""
 
     task: str
@@ -43,7 +43,7 @@ class Plan:
     """What to do, in order, and what comes of it."""
 
     places: tuple[Place, ...]
-    deeds: tuple[Deed, ...]
+    actions: tuple[PlannedAction, ...]
     fenced: tuple[str, ...]
 
 
@@ -57,14 +57,14 @@ def conclude(draft: Draft) -> Plan:
         for top in draft.tops
         for leaf in top.leaves()
     )
-    deeds = tuple(
-        Deed(task=action.task.partition("-")[0], resource=action.item.id if action.item else "",
+    planned_actions = tuple(
+        PlannedAction(task=action.task.partition("-")[0], resource=action.item.id if action.item else "",
              node=action.node, reason=action.reason or _cause(action))
         for action in actions
         if not (action.is_formal and action.item is None)
         and not (action.item is not None and (action.item.children or action.is_formal))
     )  # fmt: skip
-    return Plan(places=places, deeds=deeds, fenced=tuple(fenced))
+    return Plan(places=places, actions=planned_actions, fenced=tuple(fenced))
 
 
 def _cause(action: Action) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from synod.base.ids import NodeName, UnitName
 from synod.model.attributes import INFINITY
-from synod.model.placement import Company
+from synod.model.placement import Affinity
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -17,7 +17,7 @@ from synod.planner.units.constraints import Placed, awaited, is_heard, lasting
 from synod.planner.units.score import Reason
 
 
-class Likings:
+class Affinities:
     """Knows what units would like of each other, for one plan."""
 
     def __init__(self, state: ClusterState, nodes: list[NodeName]) -> None:
@@ -32,12 +32,12 @@ class Likings:
 
     def reasons(self, row: Row, node: NodeName, placed: Placed) -> Iterator[Reason]:
         """Yield the points of a node for one more instance of a unit."""
-        for key, sign, one in _wishes(row.spec):
+        for key, sign, one in _preferences(row.spec):
             if node in placed.get(one.unit, ()):
                 yield Reason(sign * one.score, f"{key}={one}, which is placed there")
         for name in sorted(self._state.edges.judged_by.get(row.unit, ())):
             other = self._state.rows[name]
-            for key, sign, one in _wishes(other.spec):
+            for key, sign, one in _preferences(other.spec):
                 if one.unit != row.unit or not is_heard(other, row):
                     continue
                 if node in placed.get(name, ()):
@@ -45,13 +45,13 @@ class Likings:
                 elif other.is_due and _is_to_be_placed(other, placed):
                     yield from self._look_ahead(other, node, key, one)
 
-    def _look_ahead(self, other: Row, node: NodeName, key: str, wish: Company) -> Iterator[Reason]:
+    def _look_ahead(self, other: Row, node: NodeName, key: str, request: Affinity) -> Iterator[Reason]:
         """Yield what speaks against a node if another unit, which has no place yet, is to have its wish."""
         spots = self._find_spots(other)
         if key == "PreferWith" and spots and node not in spots:
-            yield Reason(-wish.score, f"{other.unit} may not run there and has {key}={wish}")
+            yield Reason(-request.score, f"{other.unit} may not run there and has {key}={request}")
         elif key == "PreferApart" and spots == [node]:
-            yield Reason(-wish.score, f"{other.unit} may run nowhere else and has {key}={wish}")
+            yield Reason(-request.score, f"{other.unit} may run nowhere else and has {key}={request}")
 
     def _find_spots(self, row: Row) -> list[NodeName]:
         """List the nodes on which a unit may run, whatever runs where."""
@@ -74,7 +74,7 @@ def _is_to_be_placed(row: Row, placed: Placed) -> bool:
     return all(node in leaving for node in placed.get(row.unit, ()))
 
 
-def _wishes(spec: UnitSpec | None) -> Iterator[tuple[str, int, Company]]:
+def _preferences(spec: UnitSpec | None) -> Iterator[tuple[str, int, Affinity]]:
     """Yield what a unit says of others: the key, its sign, and the wish."""
     if spec is not None:
         yield from (("PreferWith", 1, one) for one in spec.prefer_with)

@@ -15,7 +15,7 @@ from synod.planner.core.facts import Node, Spread, Strategy
 from synod.planner.core.search import Block
 from synod.planner.units.constraints import Placed, mainstays
 from synod.planner.units.move_check import stranded
-from synod.planner.units.score_tables import Ballots
+from synod.planner.units.score_tables import ScoreTables
 
 PLENTY: Final = AMOUNT_MAX**2
 """What every node has when nobody counts: more than all units together can ask for."""
@@ -61,12 +61,14 @@ def crowds(rows: list[Row]) -> list[Spread]:
             members = found.setdefault((set_of(row.unit), spread.attribute, spread.most), [])
             members += [row.unit] * (row.spec.instances or 0)
     return [
-        Spread(members=members, attribute=attribute, most=most, is_wish=not most)
+        Spread(members=members, attribute=attribute, most=most, is_preference=not most)
         for (_, attribute, most), members in found.items()
     ]
 
 
-def blocks(state: ClusterState, ballots: Ballots, row: Row, rows: list[Row], placed: Placed) -> list[Block]:
+def blocks(
+    state: ClusterState, score_tables: ScoreTables, row: Row, rows: list[Row], placed: Placed
+) -> list[Block]:
     """Return what the core may move about to make room: first the unit itself, then who could go elsewhere.
 
     Those are units of no higher priority with one instance, which follow nobody and are followed by nobody,
@@ -74,7 +76,7 @@ def blocks(state: ClusterState, ballots: Ballots, row: Row, rows: list[Row], pla
     to leave anyway, does not.
     """
     edges, spec = state.edges, row.spec
-    found = [_block(state, ballots, row, "", placed)]
+    found = [_block(state, score_tables, row, "", placed)]
     fixed = mainstays(state, spec) if spec is not None else {}
     for other in rows:
         theirs, places = other.spec, placed.get(other.unit, ())
@@ -84,18 +86,18 @@ def blocks(state: ClusterState, ballots: Ballots, row: Row, rows: list[Row], pla
         is_bound = is_bound or other.is_left_alone or other.unit in fixed
         is_bound = is_bound or stranded(state, other.unit) is not None
         if not is_bound and theirs.priority <= spec.priority and other.is_due:
-            found.append(_block(state, ballots, other, places[0], ChainMap({other.unit: ()}, placed)))
+            found.append(_block(state, score_tables, other, places[0], ChainMap({other.unit: ()}, placed)))
     return found
 
 
-def _block(state: ClusterState, ballots: Ballots, row: Row, node: str, placed: Placed) -> Block:
+def _block(state: ClusterState, score_tables: ScoreTables, row: Row, node: str, placed: Placed) -> Block:
     uses = row.spec.uses if row.spec is not None else ()
     return Block(
         ids=[row.unit],
         leaves=[row.unit],
         wants={use.attribute: use.amount for use in uses},
-        scores={name: score for name, score in ballots.ask(row, placed).items() if score > -INFINITY},
-        enemies=set(ballots.foes(row)),
+        scores={name: score for name, score in score_tables.ask(row, placed).items() if score > -INFINITY},
+        enemies=set(score_tables.foes(row)),
         node=node,
         cost=int(any(not grant.is_revoked for grant in row.grants.values())),
     )

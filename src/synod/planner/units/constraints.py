@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, MutableMapping
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.attributes import INFINITY, format_score, is_number
-from synod.model.commands import Desired, Ending, NodeState
+from synod.model.commands import Desired, NodeState, StopReason
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.state import ClusterState
@@ -55,7 +55,7 @@ def lasting(spec: UnitSpec, node: NodeRow) -> Iterator[Reason]:
             yield Reason(points, f"Prefer={preference}{_measured(value) if preference.is_measure else ''}")
 
 
-def liking(spec: UnitSpec, node: NodeRow) -> int:
+def preference_score(spec: UnitSpec, node: NodeRow) -> int:
     """Add up what Prefer= says of a node."""
     return sum(one.points(node.attribute(one.attribute)) or 0 for one in spec.prefer)
 
@@ -108,9 +108,9 @@ def _unlike(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> st
 def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
     if not row.is_given_up_on(node):
         return ""
-    setback = row.setbacks[node]
-    times = "once" if setback.count == 1 else f"{setback.count} times"
-    return f"it failed there {times}, FailureLimit={spec.failure_limit}: {setback.reason}"
+    fail_count = row.fail_counts[node]
+    times = "once" if fail_count.count == 1 else f"{fail_count.count} times"
+    return f"it failed there {times}, FailureLimit={spec.failure_limit}: {fail_count.reason}"
 
 
 def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Placed) -> Iterator[Reason]:
@@ -125,7 +125,9 @@ def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Place
             )
         elif _is_up_elsewhere(state, other, node, placed):
             yield Reason(1 - INFINITY, f"ColocateWith={other}, which is up elsewhere and not yet there")
-    for other in sorted(dict.fromkeys((*spec.separate_from, *state.edges.shunned_by.get(spec.unit, ())))):
+    for other in sorted(
+        dict.fromkeys((*spec.separate_from, *state.edges.separated_from.get(spec.unit, ())))
+    ):
         if node not in placed.get(other, ()):
             continue
         row = state.rows.get(other)
@@ -235,7 +237,7 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
     if row.failure is not None:
         where = f"on {row.failure.node}"
         verb = "failed" if row.failure.ending == "failed" else "ended"
-        tried = ", ".join(sorted(node for node in row.setbacks if row.is_given_up_on(node)))
+        tried = ", ".join(sorted(node for node in row.fail_counts if row.is_given_up_on(node)))
         limit = f"; FailureLimit={row.spec.failure_limit} is reached on {tried}" if tried else ""
         return f"{unit} {verb} {where}: {row.failure.reason}{limit}{_abandoned(row)}"
     too_many = adoption.conflict(row, state.nodes, state.specs)
@@ -254,7 +256,7 @@ def _abandoned(row: Row) -> str:
         return "; the cluster is paused: it stays down until somebody starts it, or runs: synodctl resume"
     if row.spec is None:
         return ""
-    has_failed = row.failure is not None and row.failure.ending is Ending.FAILED
+    has_failed = row.failure is not None and row.failure.ending is StopReason.FAILED
     key = "" if row.spec.is_managed else "Manage=no"
     if not key and has_failed and row.spec.when_failed is not Reaction.RECOVER:
         key = f"OnUnitFailure={row.spec.when_failed}"

@@ -28,7 +28,7 @@ from synod.planner.core.working_set import Colocation, Draft
 from synod.planner.units.capacity import blocks, crowds, describe, sized
 from synod.planner.units.constraints import Placed, is_heard
 from synod.planner.units.score import Reason, Score, Table
-from synod.planner.units.score_tables import Ballots, number
+from synod.planner.units.score_tables import ScoreTables, number
 from synod.planner.units.shortages import lacks, shortages
 
 NATIVE: Final = Tunables(fences=False, floor=1 - INFINITY, repairs=3, tries=2000)
@@ -43,7 +43,7 @@ _Voice = tuple[Colocation, Row, tuple[UnitName, ...]]
 """A follower's say, the follower, and the units that would be wherever it is."""
 
 
-class Board:
+class Placer:
     """The nodes of a cluster, and what is placed where."""
 
     def __init__(self, state: ClusterState, placed: Placed) -> None:
@@ -58,7 +58,7 @@ class Board:
             tunables=replace(NATIVE, strategy=strategy), spreads=crowds(self.sized),
             load=Counter(chain.from_iterable(placed.values())),
         ))  # fmt: skip
-        self._ballots = Ballots(state, self._nodes, self._draft.tables)
+        self._score_tables = ScoreTables(state, self._nodes, self._draft.tables)
         for row in self.sized:
             for node in placed.get(row.unit, ()):
                 self._claim(row, node)
@@ -120,11 +120,11 @@ class Board:
         table = {name: score for name, score in self.weigh(row).items() if score.can_be_cleared}
         fewest = min((len(score.obstacles) for score in table.values()), default=0)
         node = self.choose(
-            {name: score.wishes for name, score in table.items() if len(score.obstacles) == fewest}
+            {name: score.preferences for name, score in table.items() if len(score.obstacles) == fewest}
         )
         if node is None:
             return None, ()
-        self._ballots.kept.setdefault(node, []).append(row.unit)
+        self._score_tables.kept.setdefault(node, []).append(row.unit)
         self._claim(row, node)
         return node, table[node].obstacles
 
@@ -152,7 +152,7 @@ class Board:
         for use in row.spec.uses if row.spec is not None else ():
             if sum(max(room.get(use.attribute, 0), 0) for room in self._draft.room.values()) < use.amount:
                 return {}  # nobody has to look for what is not there
-        pieces = blocks(self._state, self._ballots, row, self.sized, self.placed)
+        pieces = blocks(self._state, self._score_tables, row, self.sized, self.placed)
         before = [piece.node for piece in pieces]
         if not Search(self._draft, pieces).make_room(pieces[0]):
             return {}
@@ -181,7 +181,7 @@ class Board:
         table = {name: self._words(row, name) for name in self._nodes}
         is_open = any(score.is_open for score in table.values())
         item = self._item(row, {
-            name: number(score) if is_open or not score.can_be_cleared else score.wishes
+            name: number(score) if is_open or not score.can_be_cleared else score.preferences
             for name, score in table.items()
         })  # fmt: skip
         voices = self._voices(item, row, self.placed)
@@ -199,7 +199,7 @@ class Board:
         return table
 
     def _words(self, row: Row, node: NodeName, along: tuple[UnitName, ...] = ()) -> Score:
-        found = self._ballots.words(row, node, self.placed, along)
+        found = self._score_tables.words(row, node, self.placed, along)
         if node in self.placed.get(row.unit, ()):
             return found
         more = shortages(self._state, self._draft, row, node, self.sized, self.placed)
@@ -207,7 +207,7 @@ class Board:
 
     def _numbers(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Numbers:
         """Return the points that a unit gives each node, none to those without room."""
-        found = self._ballots.ask(row, placed, along)
+        found = self._score_tables.ask(row, placed, along)
         if row.spec is None or not row.spec.needs_room:
             return found
         there = placed.get(row.unit, ())

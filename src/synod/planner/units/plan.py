@@ -28,17 +28,17 @@ from itertools import count, filterfalse, islice
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.commands import Desired, GrantOrder, Plan, RevokeOrder, Wish
+from synod.model.commands import Desired, NewGrant, Plan, Revocation, SetDesired
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
-from synod.model.transaction import Wishes
+from synod.model.transaction import Transaction
 from synod.model.unit_state import UP_STATES
 from synod.planner.units.capacity import sized, waiting
-from synod.planner.units.constraints import Placed, has_left, is_heard, liking, makes_room
+from synod.planner.units.constraints import Placed, has_left, is_heard, makes_room, preference_score
 from synod.planner.units.move_check import stranded
-from synod.planner.units.placer import Board, followers, importance, in_turn
+from synod.planner.units.placer import Placer, followers, importance, in_turn
 from synod.planner.units.score import Table
 
 
@@ -86,7 +86,7 @@ def plan(state: ClusterState, units: Iterable[UnitName]) -> Plan | None:
 def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | None:
     """Write decisions as an entry of the log; None when they change nothing."""
     grants = tuple(
-        GrantOrder(
+        NewGrant(
             unit=one.unit, instance=one.instance, node=one.node, in_place=isinstance(one, InPlace),
             relieves=one.relieves if isinstance(one, Placement) else None,
         )
@@ -94,7 +94,7 @@ def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | Non
         if isinstance(one, Placement | InPlace) and one.node is not None
     )
     revokes = tuple(
-        RevokeOrder(unit=one.unit, instance=one.grant.instance, epoch=one.grant.epoch)
+        Revocation(unit=one.unit, instance=one.grant.instance, epoch=one.grant.epoch)
         for one in decisions
         if isinstance(one, Withdrawal)
     )
@@ -111,8 +111,8 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
     near = dict(found)
     for unit in list(found):
         spec = rows[unit].spec if unit in rows else None
-        shunned = spec.separate_from if spec is not None else ()
-        foes = (*edges.shunned_by.get(unit, ()), *shunned)
+        separated = spec.separate_from if spec is not None else ()
+        foes = (*edges.separated_from.get(unit, ()), *separated)
         near |= dict.fromkeys(foes)
         for name in (*edges.followed_by.get(unit, ()), *foes):
             row = rows.get(name)
@@ -157,26 +157,26 @@ class _Draft:
         self._later: dict[UnitName, None] = {}
         """Those that wait until a more important one has found its place."""
         self._leaving: dict[tuple[UnitName, int], None] = {}
-        self._set_up: Board | None = None
+        self._set_up: Placer | None = None
         self._rows_waiting: list[Row] | None = None
 
     @property
-    def _board(self) -> Board:
+    def _placer(self) -> Placer:
         """Set up at its first use: that takes a look at every unit, and most plans place nothing."""
         if self._set_up is None:
             rows = [row for row in self._state.rows.values() if row.grants]
             placed = {row.unit: tuple(grant.node for grant in row.grants.values()) for row in rows}
-            self._set_up = Board(self._state, placed)
+            self._set_up = Placer(self._state, placed)
         return self._set_up
 
     @property
     def _placed(self) -> Placed:
-        return self._board.placed
+        return self._placer.placed
 
     @property
     def _waiting(self) -> list[Row]:
         if self._rows_waiting is None:
-            self._rows_waiting = waiting(self._board.sized)
+            self._rows_waiting = waiting(self._placer.sized)
         return self._rows_waiting
 
     def consider(self, unit: UnitName) -> None:
@@ -214,11 +214,15 @@ class _Draft:
     def _look_at_grants(self, row: Row) -> None:
         """Send away what may not stay where it is, and go on with what is being relieved."""
         for grant in row.grants.values():
-            heir = row.relief(grant) if not any(row.lacks.values()) else None
-            if heir is None and (reason := self._unfit(row, grant)):
+            successor = row.relief(grant) if not any(row.lacks.values()) else None
+            if successor is None and (reason := self._unfit(row, grant)):
                 self._send_away(row, grant, reason)
-            elif heir is not None and not heir.is_revoked and row.observed.get(heir.node) in UP_STATES:
-                self._take_back(row, grant, f"it is up on {heir.node}")
+            elif (
+                successor is not None
+                and not successor.is_revoked
+                and row.observed.get(successor.node) in UP_STATES
+            ):
+                self._take_back(row, grant, f"it is up on {successor.node}")
 
     def _unfit(self, row: Row, grant: Grant) -> str:
         """Say why an instance may not stay where it is, whatever others there are; empty when it may."""
@@ -234,9 +238,11 @@ class _Draft:
         if not row.may_fail_back or not row.is_due or len(row.grants) != (spec.instances or 0):
             return  # of several, one goes after the other
         for grant in row.grants.values():
-            node = self._board.replace(row, grant.node)
-            wishes = [liking(spec, self._state.nodes[name]) for name in (node or grant.node, grant.node)]
-            if wishes[0] > wishes[1] and stranded(self._state, row.unit) is None:
+            node = self._placer.replace(row, grant.node)
+            preferences = [
+                preference_score(spec, self._state.nodes[name]) for name in (node or grant.node, grant.node)
+            ]
+            if preferences[0] > preferences[1] and stranded(self._state, row.unit) is None:
                 self._send_away(row, grant, f"Failback=yes, and {node} is back, which it prefers")
                 return
 
@@ -249,8 +255,8 @@ class _Draft:
             return
         placed = [one for one in self.decisions if isinstance(one, Placement) and one.unit == row.unit]
         taken = {*row.grants, *(one.instance for one in placed)}
-        table = self._board.weigh(row) if self._in_words else {}
-        node = self._board.place(row)
+        table = self._placer.weigh(row) if self._in_words else {}
+        node = self._placer.place(row)
         if node is None:
             return  # it stays as long as it has no other place
         number = next(number for number in count(spec.instances or 0) if number not in taken)
@@ -269,7 +275,7 @@ class _Draft:
 
     def _stronger(self, spec: UnitSpec) -> list[UnitName]:
         """List the units for which one would have to make room, the most important first."""
-        foes = (*spec.separate_from, *self._state.edges.shunned_by.get(spec.unit, ()))
+        foes = (*spec.separate_from, *self._state.edges.separated_from.get(spec.unit, ()))
         names = (*foes, *self._claimants(spec))
         if not names:
             return []
@@ -289,7 +295,7 @@ class _Draft:
         claims = adoption.claims(row, self._state.nodes, self._state.specs)
         for node, instance in zip(claims, _free(row), strict=False):
             self.decisions.append(InPlace(unit=row.unit, instance=instance, node=node))
-            self._board.put(row, node)
+            self._placer.put(row, node)
         return len(claims)
 
     def _place(self, row: Row, claimed: int) -> None:
@@ -299,9 +305,9 @@ class _Draft:
             most = min(most, row.kept + claimed)
         room = max(most - len(row.counted) - len(row.found), 0)
         for instance in islice(_free(row), claimed, claimed + room):
-            table = self._board.weigh(row) if self._in_words else {}
-            load = dict(self._board.load) if self._in_words else {}
-            node = self._board.place(row)
+            table = self._placer.weigh(row) if self._in_words else {}
+            load = dict(self._placer.load) if self._in_words else {}
+            node = self._placer.place(row)
             self.decisions.append(
                 Placement(unit=row.unit, instance=instance, node=node, table=table, load=load)
             )
@@ -313,7 +319,7 @@ class _Draft:
 
     def _make_room(self, row: Row) -> bool:
         """Send those away that have a lower priority, where that is all that is missing."""
-        node, obstacles = self._board.find_to_clear(row)
+        node, obstacles = self._placer.find_to_clear(row)
         for obstacle in obstacles:
             other = self._state.rows[obstacle.yielding] if obstacle.yielding is not None else None
             grant = other.grant_on(node) if other is not None and node is not None else None
@@ -323,7 +329,7 @@ class _Draft:
 
     def _rearrange(self, row: Row) -> NodeName | None:
         """Have others go to where they fit as well, if that makes room; return the node once it is free."""
-        moves = self._board.rearrange(row) if row.spec is not None and row.spec.needs_room else {}
+        moves = self._placer.rearrange(row) if row.spec is not None and row.spec.needs_room else {}
         if not moves:
             return None
         moved = [self._state.rows[unit] for unit in moves if unit != row.unit]
@@ -340,7 +346,7 @@ class _Draft:
         for number, one in reversed(list(enumerate(self.decisions))):
             if isinstance(one, Placement) and one.unit == unit:
                 self.decisions[number] = replace(one, node=node)
-                self._board.move(unit, one.node, node)
+                self._placer.move(unit, one.node, node)
                 return
 
     def _take_along(self, row: Row) -> None:
@@ -351,7 +357,7 @@ class _Draft:
             for grant in follower.grants.values():
                 if not has_left(self._state, row, grant.node, self._placed):
                     continue
-                nodes = self._board.open_nodes(follower, self._without(follower.unit, grant.node))
+                nodes = self._placer.open_nodes(follower, self._without(follower.unit, grant.node))
                 if nodes:
                     verb = "goes to" if row.spec is not None and row.spec.instances == 1 else "is on"
                     where = f"which {verb} {', '.join(nodes)}"
@@ -370,7 +376,7 @@ class _Draft:
 
     def _call_away(self, row: Row) -> None:
         """Move what a unit follows away from a node where the unit has failed too often."""
-        for home in sorted(node for node in row.setbacks if row.is_given_up_on(node)):
+        for home in sorted(node for node in row.fail_counts if row.is_given_up_on(node)):
             group = self._group(row.unit, home)
             heads = [name for name in group if not any(p in group for p in self._partners(name))]
             if len(heads) != 1 or heads[0] == row.unit:
@@ -379,7 +385,7 @@ class _Draft:
             grant, supposed = head.grant_on(home), dict(self._placed)
             for name in group:
                 supposed[name] = tuple(node for node in supposed.get(name, ()) if node != home)
-            nodes = self._board.open_nodes(head, supposed)
+            nodes = self._placer.open_nodes(head, supposed)
             is_better_off = home not in nodes and bool(nodes)
             if grant is not None and head.is_due and is_better_off:
                 self._take_back(head, grant, f"{row.unit} goes with it and failed there too often")
@@ -406,24 +412,24 @@ class _Draft:
         return {**self._placed, unit: tuple(name for name in self._placed.get(unit, ()) if name != node)}
 
 
-def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> Wish:
+def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> SetDesired:
     """Return the wish of a node that a unit starts; the state is left as it is.
 
     It has no grants where others would have to make room first: a wish takes nothing back.
     """
-    wish = Wish(unit=unit, desired=Desired.STARTED, node=node)
+    request = SetDesired(unit=unit, desired=Desired.STARTED, node=node)
     if unit not in state.rows or state.rows[unit].spec is None:
-        return wish
+        return request
     rows = _Copies(state.rows)
-    wishes = Wishes(rows, state.edges, state.applied + 1)
-    if wishes.start(unit):
-        return wish
-    wishes.settle()
+    preferences = Transaction(rows, state.edges, state.applied + 1)
+    if preferences.start(unit):
+        return request
+    preferences.settle()
     after = replace(state, rows=state.rows | rows.made)
-    draft = plan(after, concerned(after, wishes.touched))
+    draft = plan(after, concerned(after, preferences.touched))
     if draft is None or draft.revokes:
-        return wish
-    return replace(wish, grants=draft.grants, applied=state.applied)
+        return request
+    return replace(request, grants=draft.grants, applied=state.applied)
 
 
 class _Copies(Mapping[UnitName, Row]):

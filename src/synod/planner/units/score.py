@@ -50,7 +50,7 @@ class Score:
         return all(reason.yielding is not None for reason in self.obstacles)
 
     @property
-    def wishes(self) -> int:
+    def preferences(self) -> int:
         """The sum without what rules the node out; no number of dislikes amounts to "never"."""
         points = (reason.points for reason in self.reasons if reason.points != -INFINITY)
         return max(reduce(add, points, 0), 1 - INFINITY)

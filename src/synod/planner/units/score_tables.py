@@ -15,12 +15,12 @@ from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.core.tables import Table, Tables
-from synod.planner.units.affinity import Likings
+from synod.planner.units.affinity import Affinities
 from synod.planner.units.constraints import Placed, awaited, is_at, is_done_for, lasting, reasons
 from synod.planner.units.score import Reason, Score
 
 
-class Ballots:
+class ScoreTables:
     """Makes the table of a unit for one more instance.
 
     ``along`` lists the units that would be wherever it is, if it is asked as one of their followers.
@@ -30,7 +30,7 @@ class Ballots:
         self._state = state
         self._nodes = nodes
         self._tables = tables
-        self._likings = Likings(state, nodes)
+        self._affinities = Affinities(state, nodes)
         self.kept: dict[NodeName, list[UnitName]] = {}
         """Nodes that others are leaving, and the units for which they do."""
 
@@ -56,12 +56,12 @@ class Ballots:
         foes = self.foes(row)
         takers = (name for name in self.kept.get(node, ()) if name in foes)
         room = (Reason(-INFINITY, f"others make room there for {name}") for name in takers)
-        return Score((*found, *room, *self._likings.reasons(row, node, placed)))
+        return Score((*found, *room, *self._affinities.reasons(row, node, placed)))
 
     def foes(self, row: Row) -> tuple[UnitName, ...]:
         """List the units that a unit may not meet, whoever of the two says so."""
         own = row.spec.separate_from if row.spec is not None else ()
-        return (*own, *self._state.edges.shunned_by.get(row.unit, ()))
+        return (*own, *self._state.edges.separated_from.get(row.unit, ()))
 
     def _plain(self, spec: UnitSpec) -> Table:
         return {name: number(Score(tuple(lasting(spec, self._state.nodes[name])))) for name in self._nodes}
@@ -92,10 +92,10 @@ class Ballots:
         if any(name in along for name in foes):
             return self._nodes
         taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *foes))
-        special = dict.fromkeys((*row.setbacks, *row.homes.values(), row.awaited, *taken, *self.kept))
-        if self._likings.concern(row):
+        special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))
+        if self._affinities.concern(row):
             special |= dict.fromkeys(name for name in self._nodes if any(
-                self._likings.reasons(row, name, _suppose(row, name, placed, along))
+                self._affinities.reasons(row, name, _suppose(row, name, placed, along))
             ))  # fmt: skip
         return [name for name in self._nodes if name in special or row.reports.get(name) not in same]
 
@@ -107,4 +107,4 @@ def _suppose(row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ..
 
 def number(score: Score) -> int:
     """Return the points of a node for the core."""
-    return score.wishes if score.is_open else -INFINITY
+    return score.preferences if score.is_open else -INFINITY

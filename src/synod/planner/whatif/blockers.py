@@ -12,7 +12,7 @@ from typing import Any
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
 from synod.model.attributes import INFINITY
-from synod.model.commands import NodeState, RoleWish
+from synod.model.commands import NodeState, RequestedRole
 from synod.model.placement import Use
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
@@ -20,7 +20,7 @@ from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
 from synod.model.transaction import holder
 from synod.planner.units.constraints import awaited, is_at, makes_room
-from synod.planner.units.placer import Board
+from synod.planner.units.placer import Placer
 from synod.planner.whatif import remedies
 from synod.planner.whatif.remedies import Effort, Remedy
 
@@ -118,7 +118,7 @@ def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
     stays = row.is_left_alone and row.grant_on(node.name) is not None
     if node.is_drained and spec.is_exclusive and not stays:
         yield (remedies.undrain(node.name),)
-    if node.role is RoleWish.WITNESS:
+    if node.role is RequestedRole.WITNESS:
         yield ()
 
 
@@ -155,7 +155,7 @@ def _partners(state: ClusterState, row: Row, node: NodeName, path: tuple[UnitNam
         if name not in path and not is_at(state, name, node, placed):
             alone = _without(row.unit, "ColocateWith", "colocate_with", name)
             yield (alone, *_ways_to(state, name, node, path))
-    for name in dict.fromkeys((*spec.separate_from, *state.edges.shunned_by.get(row.unit, ()))):
+    for name in dict.fromkeys((*spec.separate_from, *state.edges.separated_from.get(row.unit, ()))):
         other = state.rows.get(name)
         if other is None or other.spec is None or other.grant_on(node) is None:
             continue
@@ -173,15 +173,15 @@ def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iter
     if not spec.needs_room:
         return
     others = [other for other in state.rows.values() if other is not row and other.spec is not None]
-    for wish in Board(state, whereabouts(state, row.unit)).lacks(row, node):
-        is_use = isinstance(wish, Use)
+    for request in Placer(state, whereabouts(state, row.unit)).lacks(row, node):
+        is_use = isinstance(request, Use)
         key, field = ("Uses", "uses") if is_use else ("Spread", "spread")
-        rivals = [
+        conflicts = [
             _away(state, other, node) for other in others
             if other.grant_on(node) is not None
-            and any(one.attribute == wish.attribute for one in getattr(other.spec, field))
+            and any(one.attribute == request.attribute for one in getattr(other.spec, field))
         ]  # fmt: skip
-        yield (_without(row.unit, key, field, wish), *rivals)
+        yield (_without(row.unit, key, field, request), *conflicts)
 
 
 def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> Ways:
@@ -199,9 +199,9 @@ def _away(state: ClusterState, row: Row, node: NodeName) -> Remedy:
     """Return what takes a unit off a node: a move if there is another place, else its end."""
     priority = row.spec.priority if row.spec is not None else 0
     text = f"{row.unit} (Priority={priority}) is on {node}"
-    board = Board(state, whereabouts(state, row.unit))
-    others = {name: score for name, score in board.weigh(row).items() if name != node and score.is_open}
-    target = board.choose({name: score.wishes for name, score in others.items()})
+    placer = Placer(state, whereabouts(state, row.unit))
+    others = {name: score for name, score in placer.weigh(row).items() if name != node and score.is_open}
+    target = placer.choose({name: score.preferences for name, score in others.items()})
     ways = _moves(row, target, text, Effort.MOVE) if target is not None else ()
     return ways[0] if ways else remedies.stop(row, text)
 

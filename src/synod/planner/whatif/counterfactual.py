@@ -22,7 +22,7 @@ from synod.model import adoption
 from synod.model.commands import NodeState
 from synod.model.rows import barred
 from synod.model.state import ClusterState
-from synod.planner.units.placer import Board
+from synod.planner.units.placer import Placer
 from synod.planner.whatif.blockers import (
     Ways,
     at_home,
@@ -32,7 +32,7 @@ from synod.planner.whatif.blockers import (
     on_node,
     whereabouts,
 )
-from synod.planner.whatif.dry_run import Rehearsal, say, settle
+from synod.planner.whatif.dry_run import DryRun, say, settle
 from synod.planner.whatif.remedies import Remedy
 
 GUESSES_MAX: Final = 30
@@ -66,17 +66,17 @@ class Answer:
     """Whether all that would be less was tried."""
 
 
-def counterfactual(rehearsal: Rehearsal, unit: UnitName, node: NodeName | None = None) -> Answer:
+def counterfactual(dry_run: DryRun, unit: UnitName, node: NodeName | None = None) -> Answer:
     """Find what would let a unit run on a node, or on any on which it does not."""
-    search = _Search(rehearsal, unit, [node] if node is not None else [])
+    search = _Search(dry_run, unit, [node] if node is not None else [])
     return search.prove(search.guess())
 
 
 class _Search:
     """One question, and what was tried to answer it."""
 
-    def __init__(self, rehearsal: Rehearsal, unit: UnitName, sites: Sequence[NodeName]) -> None:
-        self._rehearsal = rehearsal
+    def __init__(self, dry_run: DryRun, unit: UnitName, sites: Sequence[NodeName]) -> None:
+        self._dry_run = dry_run
         self._unit = unit
         self._sites = sites
         self._tried: dict[Chosen, None] = {}
@@ -106,7 +106,7 @@ class _Search:
 
     def prove(self, found: Counterfactual | None) -> Answer:
         """Try all that would be less than what was found, and take that instead."""
-        state = self._rehearsal.state
+        state = self._dry_run.state
         trials = min(TRIALS_MAX, ROWS_MAX // max(len(state.rows) * len(state.nodes), 1))
         for chosen in self._sets():
             if found is not None and len(chosen) > len(found.remedies):
@@ -131,7 +131,7 @@ class _Search:
 
     def _needs(self) -> Iterator[Chosen]:
         """Yield for each site what nothing else can take the place of; of a hopeless one nothing."""
-        state = self._rehearsal.state
+        state = self._dry_run.state
         row = state.rows.get(self._unit)
         if row is None or adoption.differing(row, state.specs):
             yield ()  # another annotation may count once more nodes are online
@@ -150,7 +150,7 @@ class _Search:
 
     def _attempt(self, chosen: Chosen) -> ClusterState | None:
         self._tried[chosen] = None
-        return attempt(self._rehearsal, chosen)
+        return attempt(self._dry_run, chosen)
 
     def _found(self, state: ClusterState, chosen: Chosen) -> Counterfactual:
         return Counterfactual(node=_places(state, self._unit, self._sites)[0], remedies=chosen)
@@ -160,29 +160,29 @@ class _Search:
         row, general = state.rows.get(unit), list(everywhere(state, unit))
         if row is None or not all(general):
             return
-        before = self._rehearsal.state.rows[unit]
-        table = Board(state, whereabouts(state, unit)).weigh(row)
+        before = self._dry_run.state.rows[unit]
+        table = Placer(state, whereabouts(state, unit)).weigh(row)
         found: list[tuple[bool, int, int, list[Ways]]] = []
         for name in sorted(
             self._sites if unit == self._unit else _present(state),
-            key=lambda name: (-table[name].wishes, name),
+            key=lambda name: (-table[name].preferences, name),
         ):
             obstacles = [*general, *on_node(state, unit, name)]
             if before.grants or not obstacles:  # what ran before anything was changed has to be sent
                 obstacles += at_home(state, unit, name)
             if obstacles:
                 found.append((not all(obstacles), *_least(filter(None, obstacles)), obstacles))
-        for is_hopeless, _, _, obstacles in sorted(found, key=lambda one: one[:3])[:SITES_MAX]:
+        for is_unsatisfiable, _, _, obstacles in sorted(found, key=lambda one: one[:3])[:SITES_MAX]:
             self._note(remedy for ways in obstacles for remedy in ways)
             first, *others = obstacles
-            for remedy in first if not is_hopeless else ():
+            for remedy in first if not is_unsatisfiable else ():
                 number, effort = _least(ways for ways in others if remedy not in ways)
                 yield number + 1, effort + remedy.effort, remedy
 
 
-def attempt(rehearsal: Rehearsal, remedies: Iterable[Remedy]) -> ClusterState | None:
+def attempt(dry_run: DryRun, remedies: Iterable[Remedy]) -> ClusterState | None:
     """Return what the cluster comes to with these changes; None if one is refused, or it never rests."""
-    state = rehearsal.copy()
+    state = dry_run.copy()
     for remedy in remedies:
         if any(say(state, command).refusal for command in remedy.commands(state)):
             return None

@@ -8,7 +8,7 @@ failures are left out: who is to stop a unit has done so at once.
 from collections.abc import Iterator
 from typing import Final
 
-from synod.model.commands import Command, Desired, Ending, NodeState, Observation, Observe, Release
+from synod.model.commands import Command, Desired, NodeState, Observation, Observe, Release, StopReason
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.state import Change, ClusterState
 from synod.model.unit_state import UP_STATES
@@ -18,7 +18,7 @@ ROUNDS_MAX: Final = 100
 """Plans after which a cluster is said not to come to rest; few take more than three."""
 
 
-class Rehearsal:
+class DryRun:
     """A cluster at rest, to try things on: each attempt begins with the same state.
 
     Raises:
@@ -71,7 +71,7 @@ def proofs(state: ClusterState) -> Iterator[Release | Observe]:
             is_over = grant.is_revoked or row.desired is not Desired.STARTED or holder is NodeState.LEAVING
             if is_over and holder in (NodeState.ONLINE, NodeState.LEAVING):
                 yield Release(
-                    unit=row.unit, node=grant.node, epoch=grant.epoch, ending=Ending.STOPPED, was_up=True
+                    unit=row.unit, node=grant.node, epoch=grant.epoch, ending=StopReason.STOPPED, was_up=True
                 )
             is_starting = grant.relieves is not None and row.observed.get(grant.node) not in UP_STATES
             if is_starting and not is_over and holder is NodeState.ONLINE:

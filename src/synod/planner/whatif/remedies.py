@@ -20,11 +20,11 @@ from synod.model.commands import (
     NodeState,
     Proof,
     ReportSpecs,
+    SetDesired,
     SetNode,
     SetTicket,
     SpecReport,
     TicketVerb,
-    Wish,
 )
 from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
@@ -65,14 +65,16 @@ class Remedy:
 
 def ask_for(row: Row) -> Remedy:
     """Start a unit, which also forgets its failures."""
-    unit, where = row.unit, ", ".join(sorted(row.setbacks))
-    is_tired = row.is_wanted and not row.held and bool(where)
+    unit, where = row.unit, ", ".join(sorted(row.fail_counts))
+    is_tired = row.is_wanted and not row.stopped_with and bool(where)
     return Remedy(
         text=f"{unit} failed too often on {where}" if is_tired else f"{unit} is down until it is started",
         otherwise=f"the failures of {unit} were forgotten" if is_tired else f"{unit} were started",
         effort=Effort.WORD,
         verb=f"synodctl start {unit}",
-        commands=lambda state: [Wish(unit=unit, desired=Desired.STARTED, node=next(iter(state.nodes)))],
+        commands=lambda state: [
+            SetDesired(unit=unit, desired=Desired.STARTED, node=next(iter(state.nodes)))
+        ],
     )
 
 
@@ -95,7 +97,7 @@ def stop(row: Row, text: str) -> Remedy:
         effort=Effort.LOSS,
         verb=f"synodctl stop {row.unit}",
         commands=lambda state: [
-            Wish(unit=row.unit, desired=Desired.STOPPED, node=next(iter(state.nodes)))
+            SetDesired(unit=row.unit, desired=Desired.STOPPED, node=next(iter(state.nodes)))
         ],
     )
 

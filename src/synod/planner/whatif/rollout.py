@@ -11,7 +11,7 @@ from enum import StrEnum
 
 from synod.base.ids import NodeName, UnitName
 from synod.model import adoption
-from synod.model.commands import Desired, NodeState, ReportSpecs, RoleWish, SpecReport, Wish
+from synod.model.commands import Desired, NodeState, ReportSpecs, RequestedRole, SetDesired, SpecReport
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
@@ -63,7 +63,7 @@ def roll_out(
     found = {one.unit: one for one in _outcomes(taken, before, _homes(state))}
     queue = [one for one in found.values() if one.action in (Action.STOP, Action.MOVE)]
     for provider in queue:
-        more = [one for one in _dependants(state, provider) if one.unit not in found]
+        more = [one for one in _dependents(state, provider) if one.unit not in found]
         found |= {one.unit: one for one in more}
         queue += more
     for unit in annotations:
@@ -80,7 +80,7 @@ def _reports(
     """Yield what the nodes that have a unit would report; of one that is new, all that may run units."""
     row = state.rows.get(unit)
     able = [name for name, node in state.nodes.items()
-            if node.state is not NodeState.LEFT and node.role is not RoleWish.WITNESS]  # fmt: skip
+            if node.state is not NodeState.LEFT and node.role is not RequestedRole.WITNESS]  # fmt: skip
     nodes = dict.fromkeys((*row.reports, here)) if row is not None and row.reports else dict.fromkeys(able)
     found = row.found if row is not None else {}
     for name in nodes:
@@ -113,7 +113,7 @@ def _outcomes(taken: Sequence[Decision], before: Homes, after: Homes) -> Iterato
         yield Outcome(unit=one.unit, action=action, before=old, after=new, reason=reason)
 
 
-def _dependants(state: ClusterState, provider: Outcome) -> Iterator[Outcome]:
+def _dependents(state: ClusterState, provider: Outcome) -> Iterator[Outcome]:
     """Yield the units that run, and go down with another one."""
     unit = provider.unit
     for name in companions(state, unit):
@@ -164,6 +164,6 @@ def _after_a_start(state: ClusterState, unit: UnitName, here: NodeName) -> tuple
     """Stop a unit and start it, on a copy, and return where it runs then."""
     trial = decode_state(encode_state(state), known=state.specs)
     for desired in Desired.STOPPED, Desired.STARTED:
-        say(trial, Wish(unit=unit, desired=desired, node=here))
+        say(trial, SetDesired(unit=unit, desired=desired, node=here))
         settle(trial)
     return _homes(trial)[unit]

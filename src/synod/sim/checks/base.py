@@ -80,12 +80,12 @@ class CopiesChecker(Checker):
         spec = machine.specs.get(unit)
         if not is_populated or spec is None or spec.instances is None:
             return
-        desk = machine.agent.node.desk if machine.agent is not None else None
-        read = desk.specs.get(unit) if desk is not None else None
+        view = machine.agent.node.view if machine.agent is not None else None
+        read = view.specs.get(unit) if view is not None else None
         is_old = read is not None and read.instances != spec.instances
-        if is_old or (desk is not None and not desk.is_told(unit)):
+        if is_old or (view is not None and not view.is_told(unit)):
             return  # the annotation was changed a moment ago, while the start was on its way
-        if desk is None and gates_of(machine.run).get(unit) == EPOCH_NONE:
+        if view is None and gates_of(machine.run).get(unit) == EPOCH_NONE:
             return  # and here after the agent was stopped, which had let the unit run everywhere
         copies = [
             name
@@ -98,7 +98,7 @@ class CopiesChecker(Checker):
 
 
 class OrderChecker(Checker):
-    """I3: a dependant runs only between its provider's start and stop, wherever the two run.
+    """I3: a dependent runs only between its provider's start and stop, wherever the two run.
 
     I8: whatever the order, nothing starts without what it requires or is bound to.
     """
@@ -134,16 +134,16 @@ class OrderChecker(Checker):
             news = [unit for unit in machine.specs if unit not in known]
             self._annotated |= {(machine.name, unit): self._clock.now for unit in news}
             self._specs[machine.name] = machine.specs
-        if machine.agent is not None and not machine.agent.node.ledger.quorate:
+        if machine.agent is not None and not machine.agent.node.log_core.quorate:
             self._alone[machine.name] = self._clock.now
-        desk = machine.agent.node.desk if machine.agent is not None else None
-        if desk is not None and desk.is_cut_off and any(map(desk.yields, machine.specs)):
+        view = machine.agent.node.view if machine.agent is not None else None
+        if view is not None and view.is_cut_off and any(map(view.yields, machine.specs)):
             for other in self._machines:
-                if other != machine.name and other not in desk.connected:
+                if other != machine.name and other not in view.connected:
                     self._apart[machine.name, other] = self._clock.now
 
     def _is_out_of_reach(
-        self, machine: Machine, unit: UnitName, other: Machine, dependant: UnitName
+        self, machine: Machine, unit: UnitName, other: Machine, dependent: UnitName
     ) -> bool:
         """Whether a node could not wait for another one: it has to stop before its fuse fires.
 
@@ -153,14 +153,14 @@ class OrderChecker(Checker):
         node = machine.agent.node if machine.agent is not None else None
         if node is None:
             return False
-        spec, row = other.specs[dependant], node.state.rows.get(dependant)
+        spec, row = other.specs[dependent], node.state.rows.get(dependent)
         is_known = row is not None and (not spec.is_exclusive or row.grant_on(other.name) is not None)
         was_apart = self._apart.get((machine.name, other.name), -ANSWER_USEC)
         place = node.state.nodes.get(other.name)
         if not spec.is_exclusive and place is not None and place.state is NodeState.FENCED:
             return True  # its lease is over, and what needs none may run on there for ever
         could_not_wait = was_apart + ANSWER_USEC > self._answered[machine.name, unit]
-        return could_not_wait or (node.desk.yields(unit) and not is_known)
+        return could_not_wait or (node.view.yields(unit) and not is_known)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Look for the providers of what starts, and note what crashes."""
@@ -221,23 +221,23 @@ class OrderChecker(Checker):
         if not ends:
             return False
         node = machine.agent.node if machine.agent is not None else None
-        is_cut_off = node is None or not node.ledger.quorate or not node.desk.is_settled
+        is_cut_off = node is None or not node.log_core.quorate or not node.view.is_settled
         is_just_back = self._alone.get(machine.name, -STILL_USEC) + STILL_USEC > self._clock.now
         return is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look for the dependants of what stops by a job."""
+        """Look for the dependents of what stops by a job."""
         was_held = self._note(machine, unit, new)
         if old != "active" or new == "active":
             return
         if unit not in machine.specs:  # elsewhere it may still be a provider
-            if machine.agent is not None and machine.agent.node.desk.yields(unit):
+            if machine.agent is not None and machine.agent.node.view.yields(unit):
                 self._yielded[unit] = self._clock.now
             return
         if new != "deactivating":
             self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
             return
-        if machine.agent is not None and machine.agent.node.desk.yields(unit):
+        if machine.agent is not None and machine.agent.node.view.yields(unit):
             self._yielded[unit] = self._clock.now
             if any(node == machine.name for node, _ in self._lately_apart()):
                 self._lost[machine.name, unit] = self._clock.now
@@ -248,16 +248,16 @@ class OrderChecker(Checker):
             self._crashed[unit] = self._clock.now  # who did not answer has not heard of it
         if is_forced or not was_held or any(is_active(other, unit) for other in self._machines.values()):
             return
-        self._look_for_dependants(machine, unit)
+        self._check_dependents(machine, unit)
 
     def _lately_apart(self) -> list[tuple[NodeName, NodeName]]:
         return [pair for pair, at in self._apart.items() if at + ANSWER_USEC > self._clock.now]
 
-    def _look_for_dependants(self, machine: Machine, unit: UnitName) -> None:
+    def _check_dependents(self, machine: Machine, unit: UnitName) -> None:
         has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
         last_lost = max(self._lost.get((name, unit), -NEWS_USEC) for name in self._machines)
         if has_others and last_lost + NEWS_USEC > self._clock.now:
-            return  # another instance was to carry the dependants
+            return  # another instance was to carry the dependents
         for other in self._machines.values():
             for name, spec in other.specs.items():
                 is_running = other.is_on and other.services.show(name).is_populated
@@ -319,7 +319,7 @@ class LogChecker(Checker):
         if agent is None:
             return
         image = self._images.get(machine.name)
-        life = (machine.boots, agent.node.desk.agent)
+        life = (machine.boots, agent.node.view.agent)
         if image is None or image.life != life:
             stored = machine.disk.stored
             entries = {entry.index: entry for entry in stored.entries}
@@ -327,19 +327,19 @@ class LogChecker(Checker):
         for effect in effects:
             if isinstance(effect, Persist):
                 self._persist(machine, image, effect)
-        ledger = agent.node.ledger
-        if ledger.term < image.term or ledger.commit_index < image.commit:
+        log_core = agent.node.log_core
+        if log_core.term < image.term or log_core.commit_index < image.commit:
             raise ViolationError(f"log: {machine.name} went back in term or commit")
-        image.term = ledger.term
+        image.term = log_core.term
         if (
-            ledger.role is Role.LEADER
-            and self._leaders.setdefault(ledger.term, machine.name) != machine.name
+            log_core.role is Role.LEADER
+            and self._leaders.setdefault(log_core.term, machine.name) != machine.name
         ):
             raise ViolationError(
-                f"election safety: {self._leaders[ledger.term]} and {machine.name} in {ledger.term}"
+                f"election safety: {self._leaders[log_core.term]} and {machine.name} in {log_core.term}"
             )
-        if ledger.commit_index > image.commit and ledger.voters:  # else none of the nodes keeps the log
-            self._commit(machine, image, ledger.commit_index, ledger.voters)
+        if log_core.commit_index > image.commit and log_core.voters:  # else none of the nodes keeps the log
+            self._commit(machine, image, log_core.commit_index, log_core.voters)
 
     def _persist(self, machine: Machine, image: _Image, persist: Persist) -> None:
         for entry in persist.entries:

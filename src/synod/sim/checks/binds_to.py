@@ -31,7 +31,7 @@ class _Bond:
     provider: UnitName
 
 
-class BondChecker(Checker):
+class BindsToChecker(Checker):
     """I8, its first half; that nothing starts without its providers is looked at with the order."""
 
     def __init__(self, machines: Machines, clock: Clock) -> None:
@@ -56,9 +56,9 @@ class BondChecker(Checker):
             for unit, spec in machine.specs.items():
                 for provider in spec.binds_to:
                     if changed in (unit, provider):
-                        self._judge(machine, _Bond(machine.name, machine.boots, unit, provider))
+                        self._start_check(machine, _Bond(machine.name, machine.boots, unit, provider))
 
-    def _judge(self, machine: Machine, bond: _Bond) -> None:
+    def _start_check(self, machine: Machine, bond: _Bond) -> None:
         is_carried = any(is_active(other, bond.provider) for other in self._machines.values())
         if is_carried or not is_active(machine, bond.unit):
             self._orphans.pop(bond, None)
@@ -70,7 +70,7 @@ class BondChecker(Checker):
         name, now, agent = machine.name, self._clock.now, machine.agent
         stood_still = now - self._stepped_at.get(name, now) > STILL_USEC
         self._stepped_at[name] = now
-        if agent is None or not agent.node.ledger.quorate or not agent.node.desk.is_settled:
+        if agent is None or not agent.node.log_core.quorate or not agent.node.view.is_settled:
             self._knowing_since.pop(name, None)
             return
         if stood_still or name not in self._knowing_since:

@@ -8,7 +8,7 @@ What must hold of wishes (safety section 6): somebody's word, and never over a n
 """
 
 from synod.base.ids import NodeName, UnitName
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.effects import Effect
 from synod.log.protocol.entries import ReqId
 from synod.model.commands import (
@@ -18,8 +18,8 @@ from synod.model.commands import (
     MoveUnit,
     Plan,
     Proof,
+    SetDesired,
     SetNode,
-    Wish,
     decode_command,
 )
 from synod.model.rows import Row
@@ -42,28 +42,28 @@ class Words:
         """
         self._newest: dict[UnitName, int] = {}
         """The entry with the last word on each unit."""
-        self._wished: dict[UnitName, None] = {}
+        self._requested: dict[UnitName, None] = {}
         """Units of which it was said whether they are to run."""
 
     def applied(self, command: Command, index: int, said: tuple[UnitName, ...]) -> None:
         """Look at an entry that took effect, and said of these units what is wanted."""
         if isinstance(command, MoveUnit):
             self._newest[command.unit] = index
-        if not isinstance(command, Wish):
+        if not isinstance(command, SetDesired):
             return
         newest = self._newest.get(command.unit)
-        if command.only_if_absent and command.unit in self._wished:
+        if command.only_if_absent and command.unit in self._requested:
             raise ViolationError(f"wish: a boot overrides what was said of {command.unit} in {newest}")
         if newest is not None and command.revision is not None and command.revision < newest:
             raise ViolationError(
                 f"wish: what was said of {command.unit} at {command.revision} overrides the word of {newest}"
             )
         is_word = command.desired is Desired.STOPPED and not command.only_if_unneeded
-        is_excused = command.is_called_off and command.unit in self.cut_short
+        is_excused = command.is_canceled and command.unit in self.cut_short
         if is_word and not is_excused and command.unit not in self.stopped:
             raise ViolationError(f"wish: nobody asked for a stop of {command.unit}")
         self._newest |= dict.fromkeys(said, index)
-        self._wished |= dict.fromkeys(said)
+        self._requested |= dict.fromkeys(said)
 
 
 class GrantChecker(Checker):
@@ -90,7 +90,9 @@ class GrantChecker(Checker):
             change = self.state.apply(command, entry.index)
             if not change.refusal:
                 self._follow(command)
-                granted = [one.unit for one in command.grants] if isinstance(command, Plan | Wish) else []
+                granted = (
+                    [one.unit for one in command.grants] if isinstance(command, Plan | SetDesired) else []
+                )
                 rows = [self.state.rows[unit] for unit in change.units if unit in self.state.rows]
                 said = tuple(row.unit for row in rows if row.revision == entry.index)
                 self.words.applied(command, entry.index, said)
@@ -101,19 +103,19 @@ class GrantChecker(Checker):
         """Look at a unit whose first process was started."""
         if is_populated:
             self._count(unit)
-            self._look_for_rivals(unit)
+            self._check_conflicts(unit)
             if self._is_exclusive(machine, unit):
-                self._look_at_fuse(machine, f"{unit} starts")
+                self._check_watchdog(machine, f"{unit} starts")
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
         """Look at a gate that was opened."""
         if self._is_exclusive(machine, unit):
-            self._look_at_fuse(machine, f"the gate of {unit} opens")
+            self._check_watchdog(machine, f"the gate of {unit} opens")
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Look at a fuse that was put out."""
-        if unit == FUSE and old == "active" and self._needs_fuse(machine):
-            self._look_at_fuse(machine, "it is put out")
+        if unit == WATCHDOG and old == "active" and self._needs_watchdog(machine):
+            self._check_watchdog(machine, "it is put out")
 
     # Copies and grants
 
@@ -141,7 +143,7 @@ class GrantChecker(Checker):
         if is_planned and len(row.counted) > row.spec.instances:
             raise ViolationError(f"I1 grants: {unit} is granted to {', '.join(granted)}")
 
-    def _look_for_rivals(self, unit: UnitName) -> None:
+    def _check_conflicts(self, unit: UnitName) -> None:
         """See that nothing is left of what had to go for a unit (Conflicts=)."""
         for name in self.state.edges.conflicts.get(unit, ()):
             row = self.state.rows.get(name, Row(unit=name))
@@ -157,7 +159,7 @@ class GrantChecker(Checker):
         """Whether a unit is one by its file, and by what the agent has read of it, or the last one told."""
         spec, agent, row = machine.specs.get(unit), machine.agent, self.state.rows.get(unit)
         if agent is not None:
-            known = agent.node.desk.specs.get(unit)
+            known = agent.node.view.specs.get(unit)
         else:
             known = self.state.specs.by_digest.get(row.reports.get(machine.name, "")) if row else None
         return spec is not None and spec.is_exclusive and (known is None or known.is_exclusive)
@@ -181,16 +183,16 @@ class GrantChecker(Checker):
 
     def _follow(self, command: Command) -> None:
         """Look at what an entry has changed."""
-        if isinstance(command, SetNode) and command.has_fuse:
+        if isinstance(command, SetNode) and command.has_watchdog:
             machine = self._machines[command.node]
             agent = machine.agent
             # While a promise was on its way an annotation may have come to limit what runs there: its agent
             # knows, and lights the fuse with the next lease.
-            is_known = agent is not None and not agent.is_frozen and not agent.node.desk.is_guarded
-            if machine.boot == command.boot and self._needs_fuse(machine) and not is_known:
-                self._look_at_fuse(machine, "it is promised")
+            is_known = agent is not None and not agent.is_frozen and not agent.node.view.is_guarded
+            if machine.boot == command.boot and self._needs_watchdog(machine) and not is_known:
+                self._check_watchdog(machine, "it is promised")
 
-    def _needs_fuse(self, machine: Machine) -> bool:
+    def _needs_watchdog(self, machine: Machine) -> bool:
         """Whether an exclusive unit runs on a machine, or may start there without its agent's doing."""
         for unit in machine.specs:
             is_open = GRANT + unit in machine.run and LEASE in machine.run
@@ -199,16 +201,16 @@ class GrantChecker(Checker):
                 return True
         return False
 
-    def _look_at_fuse(self, machine: Machine, occasion: str) -> None:
+    def _check_watchdog(self, machine: Machine, occasion: str) -> None:
         row = self.state.nodes.get(machine.name)
-        if row is None or not row.has_fuse or row.boot != machine.boot or machine.is_forged:
+        if row is None or not row.has_watchdog or row.boot != machine.boot or machine.is_forged:
             return
-        if machine.services.show(FUSE).active != "active":
+        if machine.services.show(WATCHDOG).active != "active":
             raise ViolationError(f"I2 fuse: none burns on {machine.name} when {occasion}")
         lease = machine.agent.node.lease if machine.agent is not None else None
         age = lease.age_at(machine.clock.now) if lease is not None else None
         if lease is not None and age is not None:
-            left = machine.fuse_left
+            left = machine.watchdog_left
             if left > max(0, lease.usual.of(row).lease - age):  # 0: it is over, and the reset has begun
                 raise ViolationError(
                     f"I2 fuse: {left} us are left of it on {machine.name} after {age} us of the lease, "

@@ -39,14 +39,14 @@ class LeaseChecker(Checker):
         agent = machine.agent
         if agent is None:
             return
-        lease, ledger, name = agent.node.lease, agent.node.ledger, machine.name
-        life = (machine.boots, agent.node.desk.agent)
+        lease, log_core, name = agent.node.lease, agent.node.log_core, machine.name
+        life = (machine.boots, agent.node.view.agent)
         if self._lives.get(name) != life:
             self._lives[name], self._asked[name], self._counts[name] = life, {}, 0
             self._bases.pop(name, None)
-        if ledger.role is Role.LEADER:
-            self._led[name] = ledger.term
-            self._elected.setdefault(ledger.term, self._clock.now)
+        if log_core.role is Role.LEADER:
+            self._led[name] = log_core.term
+            self._elected.setdefault(log_core.term, self._clock.now)
         asked = self._asked[name]
         if lease.asked != self._counts[name]:
             self._counts[name] = lease.asked

@@ -52,15 +52,15 @@ class SequenceChecker(Checker):
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Note for how long nothing has troubled a node."""
         agent, now, peace = machine.agent, self._clock.now, self._peace.get(machine.name)
-        if agent is None or machine.is_reexecuting or not agent.node.ledger.quorate:
+        if agent is None or machine.is_reexecuting or not agent.node.log_core.quorate:
             self._peace.pop(machine.name, None)
             return
-        desk = agent.node.desk
-        is_same = peace is not None and peace.agent is agent and peace.peers == desk.connected.keys()
-        if peace and is_same and desk.is_settled and not desk.is_cut_off and now <= peace.until + STILL_USEC:
+        view = agent.node.view
+        is_same = peace is not None and peace.agent is agent and peace.peers == view.connected.keys()
+        if peace and is_same and view.is_settled and not view.is_cut_off and now <= peace.until + STILL_USEC:
             peace.until = now
         else:
-            self._peace[machine.name] = _Peace(agent, frozenset(desk.connected), now, now)
+            self._peace[machine.name] = _Peace(agent, frozenset(view.connected), now, now)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Note when an instance ends: others may take it for up for a while."""
@@ -120,8 +120,8 @@ class SequenceChecker(Checker):
         is_done = spec.instances != 1 and (was_up or has_worked)
         if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
             return False
-        desk = machine.agent.node.desk if machine.agent is not None else None
-        if desk is not None and (any(desk.row(unit).lacks.values()) or holder(desk.state.rows, unit)):
+        view = machine.agent.node.view if machine.agent is not None else None
+        if view is not None and (any(view.row(unit).lacks.values()) or holder(view.state.rows, unit)):
             return False  # it is stopped for want of its ticket, or with another unit
         return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
 

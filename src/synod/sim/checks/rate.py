@@ -9,7 +9,7 @@ from typing import Final
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_SEC
-from synod.engine.protocol.effects import Effect, Look, RunJob, WriteGrant
+from synod.engine.protocol.effects import Effect, RefreshUnit, RunJob, WriteGrant
 from synod.log.protocol.effects import Persist
 from synod.sim.checks.base import Checker
 from synod.sim.core.clock import Clock
@@ -20,7 +20,7 @@ EACH_MAX: Final = 40
 """Of each kind, in a second, for each annotated unit."""
 
 
-class FloodChecker(Checker):
+class RateChecker(Checker):
     """Counts jobs, reads, gates and writes to the log."""
 
     def __init__(self, clock: Clock) -> None:
@@ -33,7 +33,7 @@ class FloodChecker(Checker):
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Count what a step has asked for."""
         for effect in effects:
-            if self.is_excused or not isinstance(effect, RunJob | Look | WriteGrant | Persist):
+            if self.is_excused or not isinstance(effect, RunJob | RefreshUnit | WriteGrant | Persist):
                 continue
             if self._second != self._clock.now // USEC_PER_SEC:
                 self._second, self._counts = self._clock.now // USEC_PER_SEC, Counter()

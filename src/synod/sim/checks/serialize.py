@@ -13,7 +13,7 @@ from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import gates_of
 
 
-class TurnChecker(Checker):
+class SerializeChecker(Checker):
     """I3: one waits until the other is up, or has failed."""
 
     def __init__(self, machines: Machines) -> None:

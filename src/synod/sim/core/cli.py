@@ -25,7 +25,7 @@ class World(Protocol):
         """A digest of all that happened."""
 
 
-class Storm(schedules.Storm, Protocol):
+class FuzzRun(schedules.FuzzRun, Protocol):
     """A storm that people want to hear of."""
 
     @property
@@ -39,11 +39,11 @@ class Storm(schedules.Storm, Protocol):
         """Say in a few words how it went."""
 
 
-StormT = TypeVar("StormT", bound=Storm)
+FuzzRunT = TypeVar("FuzzRunT", bound=FuzzRun)
 
 
-def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | None], StormT],
-        play: Callable[[StormT], object]) -> int:  # fmt: skip
+def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | None], FuzzRunT],
+        play: Callable[[FuzzRunT], object]) -> int:  # fmt: skip
     """Play the storm of a seed, or some of its deeds.
 
     Return 0 if all held, 1 if not, 2 for a wrong call, 3 if nobody can tell. A storm that fails as a whole
@@ -51,21 +51,21 @@ def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | 
     """
     try:
         seed, *some = arguments
-        storm = make(int(seed), parse_numbers(*some) if some else None)
+        fuzz_run = make(int(seed), parse_numbers(*some) if some else None)
     except (ValueError, TypeError):
         sys.stderr.write(f"usage: python -m {module} SEED [DEEDS], DEEDS being numbers such as 3,9-14\n")
         return 2
-    for line in storm.introduce():
+    for line in fuzz_run.introduce():
         _tell(line)
-    for number, deed in enumerate(storm.deeds):
-        _tell(f"{number} {deed}")
-    storm.world.say = _tell
+    for number, fault in enumerate(fuzz_run.faults):
+        _tell(f"{number} {fault}")
+    fuzz_run.world.say = _tell
     try:
-        failure = _failure(lambda: play(storm))
+        failure = _failure(lambda: play(fuzz_run))
     except UndecidedError as error:
         _tell(describe(error))
         return 3
-    _tell(f"seed={seed} steps={storm.world.steps} {storm.summarise()} trace={storm.world.trace}")
+    _tell(f"seed={seed} steps={fuzz_run.world.steps} {fuzz_run.summarise()} trace={fuzz_run.world.trace}")
     if failure is None:
         return 0
     _tell(failure)

@@ -22,16 +22,16 @@ TICKS_MAX: Final = 200
 Later = Callable[[int, Callable[[], None]], None]
 
 
-class Dice:
+class Rng:
     """Entropy of one purpose."""
 
     def __init__(self, *seed: object) -> None:
         self._seed = " ".join(str(part) for part in seed)
         self._random = random.Random(self._seed)  # noqa: S311 (a run has to be repeatable)
 
-    def fork(self, *purpose: object) -> "Dice":
+    def fork(self, *purpose: object) -> "Rng":
         """Return the dice of a purpose, whatever was drawn from these."""
-        return Dice(self._seed, *purpose)
+        return Rng(self._seed, *purpose)
 
     def below(self, limit: int) -> int:
         """Return an integer in [0, limit)."""

@@ -23,26 +23,26 @@ class Timed(Protocol):
         """Time since the one before."""
 
 
-class Storm(Protocol):
+class FuzzRun(Protocol):
     """A world and what is going to happen in it."""
 
     @property
-    def deeds(self) -> Sequence[Timed]:
+    def faults(self) -> Sequence[Timed]:
         """All that was drawn, whether it is done or not."""
 
 
 TimedT = TypeVar("TimedT", bound=Timed)
-StormT = TypeVar("StormT", bound=Storm)
+FuzzRunT = TypeVar("FuzzRunT", bound=FuzzRun)
 Played = TypeVar("Played")
 
 
-def choose(deeds: Sequence[TimedT], numbers: Iterable[int] | None) -> Iterator[tuple[int, TimedT]]:
+def choose(faults: Sequence[TimedT], numbers: Iterable[int] | None) -> Iterator[tuple[int, TimedT]]:
     """Yield the deeds of these numbers, all by default, each with the time to let pass before it."""
     chosen, waited = None if numbers is None else dict.fromkeys(numbers), 0
-    for number, deed in enumerate(deeds):
-        waited += deed.after_usec
+    for number, fault in enumerate(faults):
+        waited += fault.after_usec
         if chosen is None or number in chosen:
-            yield waited, deed
+            yield waited, fault
             waited = 0
 
 
@@ -58,7 +58,7 @@ def parse_numbers(text: str) -> tuple[int, ...]:
     return tuple(found)
 
 
-def name_storm(module: str, seed: object, numbers: Sequence[int] | None) -> str:
+def name_fuzz_run(module: str, seed: object, numbers: Sequence[int] | None) -> str:
     """Return the command that plays a storm again, with the deeds of these numbers only."""
     some = "" if numbers is None else f" {_format_numbers(numbers)}"
     return f"PYTHONPATH=src /usr/bin/python3 -B -m {module} {seed}{some}"
@@ -75,16 +75,16 @@ def _format_numbers(numbers: Sequence[int]) -> str:
     return ",".join(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}" for run in runs) or "-"
 
 
-def endure(make: Callable[[int, Sequence[int] | None], StormT], play: Callable[[StormT], Played], seed: int,
+def endure(make: Callable[[int, Sequence[int] | None], FuzzRunT], play: Callable[[FuzzRunT], Played], seed: int,
            tries: int = TRIES_MAX) -> Played:  # fmt: skip
     """Play the storm of a seed; if it fails, fail with as few of its deeds as break the same law.
 
     ``make`` gets the seed and the numbers of the deeds to be done. The name of a law is what stands before
     the colon of an AssertionError. UndecidedError says that nobody can tell whether it failed.
     """
-    storm = make(seed, None)
+    fuzz_run = make(seed, None)
     try:
-        return play(storm)
+        return play(fuzz_run)
     except AssertionError as error:
         failures = [error]
 
@@ -99,7 +99,7 @@ def endure(make: Callable[[int, Sequence[int] | None], StormT], play: Callable[[
             pass  # neither good nor bad: the deeds that were left out are needed
         return False
 
-    shrink(range(len(storm.deeds)), fails, tries)
+    shrink(range(len(fuzz_run.faults)), fails, tries)
     raise failures[-1]
 
 

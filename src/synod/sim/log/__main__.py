@@ -4,7 +4,7 @@
 import sys
 
 from synod.sim.core.cli import run
-from synod.sim.log.fuzz import make_storm, play
+from synod.sim.log.fuzz import make_fuzz_run, play
 
 if __name__ == "__main__":
-    sys.exit(run("synod.sim.log", sys.argv[1:], make_storm, play))
+    sys.exit(run("synod.sim.log", sys.argv[1:], make_fuzz_run, play))

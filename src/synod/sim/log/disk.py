@@ -17,7 +17,7 @@ from synod.log.protocol.snapshot import Snapshot, decode_snapshot, encode_snapsh
 from synod.log.protocol.stored import Stored
 from synod.log.wal.frames import FormatError, Frame, Identity, encode_frame, encode_header, encode_writes
 from synod.log.wal.replay import read_log
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 from synod.sim.core.violation import ViolationError
 
 _SECTOR_BYTES: Final = 512
@@ -104,32 +104,32 @@ class Disk:
         except FormatError as error:
             raise ViolationError(f"gap: '{self._path}' gets what does not fit: {error}") from error
 
-    def crash(self, writes: Sequence[Persist], dice: Dice) -> None:
+    def crash(self, writes: Sequence[Persist], rng: Rng) -> None:
         """Cut the power, or end the writer, while ``writes`` are under way."""
         frame = _encode(Frame(number=self._replay.frames + 1, writes=tuple(writes))) if writes else b""
-        match dice.below(4):
+        match rng.below(4):
             case 0:
                 self._bytes += frame
             case 1:
-                self._bytes += frame[:dice.below(len(frame) + 1)]
+                self._bytes += frame[:rng.below(len(frame) + 1)]
             case 2:
-                self._tear(frame, dice)
+                self._tear(frame, rng)
 
-    def _tear(self, frame: bytes, dice: Dice) -> None:
+    def _tear(self, frame: bytes, rng: Rng) -> None:
         begin = 0
         while begin < len(frame):
             size = _SECTOR_BYTES - len(self._bytes) % _SECTOR_BYTES
             sector = frame[begin:begin + size]
-            self._bytes += sector if dice.chance(0.5) else bytes(len(sector))
+            self._bytes += sector if rng.chance(0.5) else bytes(len(sector))
             begin += size
 
-    def rot(self, dice: Dice) -> None:
+    def rot(self, rng: Rng) -> None:
         """Flip a bit that was durable, or lose all of them."""
         self.is_damaged = True
-        if dice.chance(0.2):
+        if rng.chance(0.2):
             self._bytes.clear()
         else:
-            self._bytes[dice.below(self._synced)] ^= 1 << dice.below(8)
+            self._bytes[rng.below(self._synced)] ^= 1 << rng.below(8)
 
 
 def _encode(frame: Frame) -> bytes:

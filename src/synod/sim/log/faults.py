@@ -17,7 +17,7 @@ from synod.sim.log.seeded import TIMING, SeededWorld
 
 
 @dataclass(frozen=True, slots=True)
-class Deed:
+class Fault:
     """One thing that happens at a moment of a run."""
 
     after_usec: int
@@ -29,83 +29,83 @@ class Deed:
     """From 0 to 999."""
 
 
-def do(world: SeededWorld, deed: Deed) -> None:
+def do(world: SeededWorld, fault: Fault) -> None:
     """Do one deed; what makes no sense at this moment is left out."""
-    host = world.hosts[deed.node]
-    world.remark(str(deed))
+    host = world.hosts[fault.node]
+    world.remark(str(fault))
     if host.is_up:
-        _DEEDS[deed.name][0](world, host, deed)
-    elif deed.amount < 300:
+        _INJECTORS[fault.name][0](world, host, fault)
+    elif fault.amount < 300:
         world.start(host)
 
 
-_Deed = Callable[[SeededWorld, Host, Deed], None]
+_Injector = Callable[[SeededWorld, Host, Fault], None]
 
 
 # Clients
 
 
-def _write(world: SeededWorld, host: Host, deed: Deed) -> None:
-    world.write(host, _key(deed), ("write", len(world.recorder.operations)))
+def _write(world: SeededWorld, host: Host, fault: Fault) -> None:
+    world.write(host, _key(fault), ("write", len(world.recorder.operations)))
 
 
-def _swap(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _swap(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Write if nobody else has written since this node's copy was made."""
-    expected = world.places[host.name].clients.replica.values.get(_key(deed))
-    world.write(host, _key(deed), ("swap", expected, len(world.recorder.operations)))
+    expected = world.places[host.name].clients.replica.values.get(_key(fault))
+    world.write(host, _key(fault), ("swap", expected, len(world.recorder.operations)))
 
 
-def _read(world: SeededWorld, host: Host, deed: Deed) -> None:
-    world.read(host, _key(deed))
+def _read(world: SeededWorld, host: Host, fault: Fault) -> None:
+    world.read(host, _key(fault))
 
 
-def _repeat(world: SeededWorld, host: Host, deed: Deed) -> None:
-    proposal = world.places[host.name].clients.repeat(deed.amount)
+def _repeat(world: SeededWorld, host: Host, fault: Fault) -> None:
+    proposal = world.places[host.name].clients.repeat(fault.amount)
     if proposal is not None:
         world.feed(host, Propose(req=proposal[0], payload=proposal[1]))
 
 
-def _key(deed: Deed) -> str:
-    return KEYS[deed.amount % len(KEYS)]
+def _key(fault: Fault) -> str:
+    return KEYS[fault.amount % len(KEYS)]
 
 
 # Operators
 
 
-def _change(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _change(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Ask any leader for any change of the members; while a disk is damaged, to do without its node."""
     leaders = world.leaders()
     if repairs.is_needed(world):
         repairs.go_on(world)
     elif leaders:
-        operation = list(Operation)[deed.amount // 10 % len(Operation)]
-        leader = leaders[deed.amount % len(leaders)]
-        world.feed(leader, ChangeMembership(operation=operation, node=deed.other))
+        operation = list(Operation)[fault.amount // 10 % len(Operation)]
+        leader = leaders[fault.amount % len(leaders)]
+        world.feed(leader, ChangeMembership(operation=operation, node=fault.other))
 
 
-def _transfer(world: SeededWorld, host: Host, deed: Deed) -> None:
-    world.feed(host, TransferLeadership(to=deed.other))
+def _transfer(world: SeededWorld, host: Host, fault: Fault) -> None:
+    world.feed(host, TransferLeadership(to=fault.other))
 
 
 # Machines
 
 
-def _power(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _power(world: SeededWorld, host: Host, fault: Fault) -> None:
     world.lose_power(host)
 
 
-def _doom(world: SeededWorld, host: Host, deed: Deed) -> None:
-    world.places[host.name].is_doomed = True
+def _doom(world: SeededWorld, host: Host, fault: Fault) -> None:
+    world.places[host.name].is_crash_due = True
 
 
-def _blackout(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _blackout(world: SeededWorld, host: Host, fault: Fault) -> None:
     for other in world.hosts.values():
         world.lose_power(other)
-        if deed.amount < 700:
+        if fault.amount < 700:
             world.start(other)
 
 
-def _fence(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _fence(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Switch off the partner, if there is one; then tell this node."""
     name = host.raft.partner
     if name is not None:
@@ -114,66 +114,66 @@ def _fence(world: SeededWorld, host: Host, deed: Deed) -> None:
         world.feed(host, PeerOff(peer=name))
 
 
-def _freeze(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _freeze(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Let a node stand still; if its whole machine does, its clock stands still as well."""
-    place, span = world.places[host.name], (50, 200, 500, 1500)[deed.amount % 4] * USEC_PER_MSEC
+    place, span = world.places[host.name], (50, 200, 500, 1500)[fault.amount % 4] * USEC_PER_MSEC
     if place.frozen_until <= world.now:
         place.frozen_until = world.now + span
-        place.began += span if deed.amount % 3 == 0 else 0
+        place.began += span if fault.amount % 3 == 0 else 0
 
 
 # Disks
 
 
-def _break(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _break(world: SeededWorld, host: Host, fault: Fault) -> None:
     world.break_disk(host)
 
 
-def _stall(world: SeededWorld, host: Host, deed: Deed) -> None:
-    world.places[host.name].busy_until = world.now + (1 + deed.amount % 3) * TIMING.election_max
+def _stall(world: SeededWorld, host: Host, fault: Fault) -> None:
+    world.places[host.name].busy_until = world.now + (1 + fault.amount % 3) * TIMING.election_max
 
 
-def _rot(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _rot(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Damage what is durable, if the others can do without it, and switch the node off."""
     if repairs.can_spare(world, host):
         world.lose_power(host)
-        host.disk.rot(world.dice)
+        host.disk.rot(world.rng)
 
 
 # Network
 
 
-def _reset(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _reset(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Reset a stream, often one to a leader: then nobody knows what became of the proposals on it."""
-    leaders = world.leaders() if deed.amount % 4 else []
-    world.reset(host, leaders[0] if leaders else world.hosts[deed.other])
+    leaders = world.leaders() if fault.amount % 4 else []
+    world.reset(host, leaders[0] if leaders else world.hosts[fault.other])
 
 
-def _split(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _split(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Cut the nodes into two sides, now and then in one direction only."""
-    side = [name for place, name in enumerate(world.hosts) if deed.amount >> place & 1]
+    side = [name for place, name in enumerate(world.hosts) if fault.amount >> place & 1]
     links = [(one, other) for one in side for other in world.hosts if other not in side]
-    if deed.amount % 5:
+    if fault.amount % 5:
         links += [(other, one) for one, other in links]
     world.cut = dict.fromkeys(links)
 
 
-def _cut(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _cut(world: SeededWorld, host: Host, fault: Fault) -> None:
     """Cut one link, which others may see both ends of, or one direction of it."""
-    world.cut[deed.node, deed.other] = None
-    if deed.amount % 3:
-        world.cut[deed.other, deed.node] = None
+    world.cut[fault.node, fault.other] = None
+    if fault.amount % 3:
+        world.cut[fault.other, fault.node] = None
 
 
-def _heal(world: SeededWorld, host: Host, deed: Deed) -> None:
+def _heal(world: SeededWorld, host: Host, fault: Fault) -> None:
     world.cut.clear()
 
 
-def _weather(world: SeededWorld, host: Host, deed: Deed) -> None:
-    set_weather(world, deed.amount)
+def _fault_rates(world: SeededWorld, host: Host, fault: Fault) -> None:
+    set_fault_rates(world, fault.amount)
 
 
-def set_weather(world: SeededWorld, amount: int) -> None:
+def set_fault_rates(world: SeededWorld, amount: int) -> None:
     """Let network and disks be better or worse from now on, and payloads larger or smaller."""
     world.loss = (0.0, 0.01, 0.1)[amount % 3]
     world.repetition = (0.0, 0.05, 0.3)[amount // 3 % 3]
@@ -182,7 +182,7 @@ def set_weather(world: SeededWorld, amount: int) -> None:
     world.payload_bytes = BATCH_BYTES_MAX // 2 if amount // 81 % 4 == 0 else 0
 
 
-_DEEDS: Final[dict[str, tuple[_Deed, int]]] = {
+_INJECTORS: Final[dict[str, tuple[_Injector, int]]] = {
     "write": (_write, 26),
     "swap": (_swap, 10),
     "read": (_read, 22),
@@ -201,7 +201,7 @@ _DEEDS: Final[dict[str, tuple[_Deed, int]]] = {
     "split": (_split, 4),
     "cut": (_cut, 3),
     "heal": (_heal, 9),
-    "weather": (_weather, 2),
+    "weather": (_fault_rates, 2),
 }
-BAG: Final = tuple(name for name, (_, weight) in _DEEDS.items() for _ in range(weight))
+BAG: Final = tuple(name for name, (_, weight) in _INJECTORS.items() for _ in range(weight))
 """Each name as often as it is to be drawn."""

@@ -12,33 +12,33 @@ from synod.base.ids import Index
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
 from synod.log.protocol.events import ChangeMembership
 from synod.log.protocol.membership import Operation as Change
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 from synod.sim.core.history import Operation, specify
 from synod.sim.core.linearizability import UndecidedError, check
-from synod.sim.core.schedules import choose, name_storm
+from synod.sim.core.schedules import choose, name_fuzz_run
 from synod.sim.core.violation import ViolationError
 from synod.sim.log import repairs
 from synod.sim.log.clients import KEYS
-from synod.sim.log.faults import BAG, Deed, do, set_weather
+from synod.sim.log.faults import BAG, Fault, do, set_fault_rates
 from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
 
-DEEDS: Final = 100
+FAULTS: Final = 100
 """Things that happen in one storm: enough for several elections, few enough for thousands of storms."""
 
 _PAUSES_USEC: Final = (20 * USEC_PER_MSEC, 60 * USEC_PER_MSEC, 120 * USEC_PER_MSEC)
 """Longest time between two of them, in different storms; an election takes 200 ms and more."""
 
-_PATIENCE: Final = 120
+_TIMEOUT_SEC: Final = 120
 """How often something is tried after all faults have ended, 50 ms each time."""
 
 
 @dataclass(slots=True)
-class Storm:
+class FuzzRun:
     """A world and what is going to happen in it."""
 
     world: SeededWorld
-    deeds: list[Deed]
+    faults: list[Fault]
     kept: Sequence[int] | None = None
     """The numbers of the deeds that are done; None: all."""
 
@@ -55,34 +55,34 @@ class Storm:
                 f"{known} of {len(world.recorder.operations)} operations answered")
 
 
-def make_storm(seed: int, kept: Sequence[int] | None = None) -> Storm:
+def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
     """Draw a world and a schedule, of which only some deeds are ``kept``."""
-    dice = Dice("log storm", seed)
-    voters, joiners = dice.pick((1, 2, 2, 3, 3, 3, 4, 5, 5)), dice.pick((0, 0, 1, 2))
+    rng = Rng("log storm", seed)
+    voters, joiners = rng.pick((1, 2, 2, 3, 3, 3, 4, 5, 5)), rng.pick((0, 0, 1, 2))
     names = [f"n{number + 1}" for number in range(voters + joiners)]
     world = SeededWorld(names[:voters], names[voters:], seed)
-    set_weather(world, dice.below(1000))
-    nodes, pause_usec = list(world.hosts), dice.pick(_PAUSES_USEC)
-    deeds = [Deed(after_usec=dice.below(pause_usec), name=dice.pick(BAG), node=dice.pick(nodes),
-                  other=dice.pick(nodes), amount=dice.below(1000)) for _ in range(DEEDS)]
-    return Storm(world, deeds, kept)
+    set_fault_rates(world, rng.below(1000))
+    nodes, pause_usec = list(world.hosts), rng.pick(_PAUSES_USEC)
+    faults = [Fault(after_usec=rng.below(pause_usec), name=rng.pick(BAG), node=rng.pick(nodes),
+                  other=rng.pick(nodes), amount=rng.below(1000)) for _ in range(FAULTS)]
+    return FuzzRun(world, faults, kept)
 
 
-def play(storm: Storm) -> SeededWorld:
+def play(fuzz_run: FuzzRun) -> SeededWorld:
     """Let a storm rage and calm down; AssertionError names what does not hold, and the seed."""
-    world = storm.world
+    world = fuzz_run.world
     try:
         for host in world.hosts.values():
             world.start(host)
-        for wait, deed in choose(storm.deeds, storm.kept):
+        for wait, fault in choose(fuzz_run.faults, fuzz_run.kept):
             world.run(wait)
-            do(world, deed)
+            do(world, fault)
         _calm(world)
         _agree(world)
         _thin_out(world)
         _explain(world)
     except (AssertionError, UndecidedError) as error:
-        again = name_storm("synod.sim.log", world.seed, storm.kept)
+        again = name_fuzz_run("synod.sim.log", world.seed, fuzz_run.kept)
         error.add_note(f"at {world.now / USEC_PER_SEC:.6f} s; play it again: {again}")
         raise
     return world
@@ -90,13 +90,13 @@ def play(storm: Storm) -> SeededWorld:
 
 def _calm(world: SeededWorld) -> None:
     """Repair everything and require that the cluster gets to work again."""
-    set_weather(world, 0)
+    set_fault_rates(world, 0)
     world.payload_bytes = 0
     world.cut.clear()
     for host in world.hosts.values():
         world.lose_power(host)
         world.start(host)
-    for _ in range(_PATIENCE):
+    for _ in range(_TIMEOUT_SEC):
         world.run(50 * USEC_PER_MSEC)
         repairs.go_on(world)
         if not repairs.is_needed(world) and _is_working(world):
@@ -136,19 +136,19 @@ def _agree(world: SeededWorld) -> None:
 
 def _thin_out(world: SeededWorld) -> None:
     """Require that any majority of the voters is enough, also when a change of them was the last entry."""
-    leader, dice = _leader(world), world.dice
-    member = dice.pick(leader.raft.voters + leader.raft.learners)
+    leader, rng = _leader(world), world.rng
+    member = rng.pick(leader.raft.voters + leader.raft.learners)
     operation = Change.DEMOTE if member in leader.raft.voters else Change.PROMOTE
     world.feed(leader, ChangeMembership(operation=operation, node=member))
     world.run(200 * USEC_PER_MSEC)
     voters = list(leader.raft.voters)
     for _ in range((len(voters) - 1) // 2):
-        voters.remove(dice.pick(voters))
+        voters.remove(rng.pick(voters))
     for host in world.hosts.values():
         world.lose_power(host)
     for name in voters:
         world.start(world.hosts[name])
-    for _ in range(_PATIENCE):
+    for _ in range(_TIMEOUT_SEC):
         world.run(50 * USEC_PER_MSEC)
         if _is_working(world):
             return

@@ -38,7 +38,7 @@ from synod.log.protocol.events import (
 from synod.log.protocol.membership import Configuration
 from synod.log.protocol.messages import Forward, ForwardRefused, Message
 from synod.log.protocol.timing import Timing
-from synod.sim.core.clock import PPM, Dice
+from synod.sim.core.clock import PPM, Rng
 from synod.sim.core.history import Call, Recorder
 from synod.sim.core.violation import ViolationError
 from synod.sim.log.clients import Clients, Registers
@@ -84,7 +84,7 @@ class Place:
         self.is_broken = False
         """Whether a write failed in this life; nothing is written after that."""
 
-        self.is_doomed = False
+        self.is_crash_due = False
         """Whether the next write is cut short by a power failure."""
 
         self.news: list[Event] = []
@@ -99,22 +99,22 @@ class SeededWorld(World):
     def __init__(self, founders: Sequence[str], joiners: Sequence[str], seed: int) -> None:
         super().__init__(founders, joiners, seed, TIMING)
         self.founders = Configuration.of(voters=map(NodeName, founders))
-        self.dice = Dice("log world", seed)
-        is_drifting = self.dice.chance(0.5)
-        self.places = {name: Place(self.dice.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX) if is_drifting else 0)
+        self.rng = Rng("log world", seed)
+        is_drifting = self.rng.chance(0.5)
+        self.places = {name: Place(self.rng.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX) if is_drifting else 0)
                        for name in self.hosts}
-        self.compaction = self.dice.pick((0.0, 0.3, 1.0, 1.0))
+        self.compaction = self.rng.pick((0.0, 0.3, 1.0, 1.0))
         """Probability that a node makes a snapshot after an entry."""
 
         for host in self.hosts.values():
-            host.make_replica, host.tail_bytes = Registers, self.dice.pick((0, 0, 0, 1000))
+            host.make_replica, host.tail_bytes = Registers, self.rng.pick((0, 0, 0, 1000))
         self.installed = 0
         """Snapshots that took the place of a running node's state."""
 
         self.loss = self.repetition = 0.0
         self.delay_usec = self.disk_usec = 3 * USEC_PER_MSEC
         self.payload_bytes = 0
-        self.turn_usec = Dice("turns of the loop", seed).pick((0, 0, USEC_PER_MSEC, 10 * USEC_PER_MSEC))
+        self.turn_usec = Rng("turns of the loop", seed).pick((0, 0, USEC_PER_MSEC, 10 * USEC_PER_MSEC))
         """For how long a node gathers events that it digests together; 0: one at a time."""
 
         self.cut: dict[tuple[NodeName, NodeName], None] = {}
@@ -150,12 +150,13 @@ class SeededWorld(World):
         place.timer += 1
         if deadline is None:
             return
-        number, late = place.timer, self.dice.pick((0, 0, 0, 1, 5, 200)) * USEC_PER_MSEC // 10
+        number, late = place.timer, self.rng.pick((0, 0, 0, 1, 5, 200)) * USEC_PER_MSEC // 10
         delay = max(0, deadline - self.local_time(host)) * PPM // (PPM + place.ppm) + 1
 
         def ring() -> None:
             if place.timer == number:
                 self.step(host, Tick())
+
         self.after(delay + late, lambda boot=host.boot: self.when_awake(host, boot, ring))  # type: ignore[misc]
 
     def when_awake(self, host: Host, boot: int, action: Callable[[], None]) -> None:
@@ -197,7 +198,7 @@ class SeededWorld(World):
     def start(self, host: Host) -> None:
         """Switch a node on; with a damaged disk it stays out."""
         place = self.places[host.name] = Place(self.places[host.name].ppm)
-        place.began = self.now - self.dice.below(USEC_PER_MSEC)
+        place.began = self.now - self.rng.below(USEC_PER_MSEC)
         place.clients = Clients(host, host.boot + 1, self.recorder)
         try:
             self.boot(host)
@@ -211,7 +212,7 @@ class SeededWorld(World):
         if host.is_up:
             place = self.places[host.name]
             if not place.is_broken:
-                host.disk.crash(list(host.writing)[:place.syncing], self.dice)
+                host.disk.crash(list(host.writing)[:place.syncing], self.rng)
             host.crash()
 
     def reset(self, one: Host, other: Host) -> None:
@@ -226,11 +227,11 @@ class SeededWorld(World):
     def post(self, source: Host, target: Host, message: Message) -> None:
         """Lose, delay or repeat a message."""
         link, boot = (source.name, target.name), target.boot
-        if link in self.cut or self.dice.chance(self.loss):
+        if link in self.cut or self.rng.chance(self.loss):
             return
         # Streams do not repeat what they carry; the core relies on that for these two alone.
         is_once = isinstance(message, Forward | ForwardRefused)
-        copies = 2 if not is_once and self.dice.chance(self.repetition) else 1
+        copies = 2 if not is_once and self.rng.chance(self.repetition) else 1
         stream = self._streams.get(link, 0)
 
         def arrive() -> None:
@@ -240,7 +241,7 @@ class SeededWorld(World):
         def read() -> None:
             self._gather(target, Receive(peer=source.name, message=message))
         for _ in range(copies):
-            self.after(self.dice.between(USEC_PER_MSEC // 2, self.delay_usec), arrive)
+            self.after(self.rng.between(USEC_PER_MSEC // 2, self.delay_usec), arrive)
 
     # Disk
 
@@ -254,8 +255,8 @@ class SeededWorld(World):
 
     def _sync(self, host: Host, place: Place) -> None:
         place.syncing, boot = len(host.writing), host.boot
-        delay = max(0, place.busy_until - self.now) + self.dice.below(self.disk_usec)
-        if place.is_doomed:
+        delay = max(0, place.busy_until - self.now) + self.rng.below(self.disk_usec)
+        if place.is_crash_due:
             self.after(delay // 2, lambda: self.lose_power(host) if host.boot == boot else None)
 
         def done() -> None:
@@ -269,7 +270,7 @@ class SeededWorld(World):
 
     def _save_later(self, host: Host, boot: int) -> None:
         if host.saving:
-            self.after(self.dice.below(5 * self.disk_usec), lambda: self._save(host, boot))
+            self.after(self.rng.below(5 * self.disk_usec), lambda: self._save(host, boot))
 
     def _save(self, host: Host, boot: int) -> None:
         if host.is_up and host.boot == boot and host.saving and not self.places[host.name].is_broken:
@@ -283,7 +284,7 @@ class SeededWorld(World):
     def _compact_later(self, host: Host) -> None:
         """Let a node's log forget what it can, for the state of this moment, some time later."""
         event, boot = Compact(index=host.replica.index, state=host.replica.state), host.boot
-        self.after(self.dice.below(self.disk_usec), lambda: self.when_awake(
+        self.after(self.rng.below(self.disk_usec), lambda: self.when_awake(
             host, boot, lambda: (self.step(host, event), None)[1]))
 
     def break_disk(self, host: Host) -> None:
@@ -291,7 +292,7 @@ class SeededWorld(World):
         place = self.places[host.name]
         if place.syncing and not place.is_broken:
             place.is_broken = True
-            host.disk.crash(list(host.writing)[:place.syncing], self.dice)
+            host.disk.crash(list(host.writing)[:place.syncing], self.rng)
             self.feed(host, PersistFailed(seq=host.writing[place.syncing - 1].seq))
             host.writing.clear()
 
@@ -313,7 +314,7 @@ class SeededWorld(World):
         match effect:
             case Committed():
                 clients.committed(effect)
-                if self.dice.chance(self.compaction):
+                if self.rng.chance(self.compaction):
                     self._compact_later(host)
             case ReadReady(token=token):
                 clients.ready(token)
@@ -321,8 +322,8 @@ class SeededWorld(World):
                 clients.failed(token)
             case ProposalRejected(req=req, definite=definite):
                 if clients.rejected(req, definite=definite, tries=_TRIES):
-                    boot, delay = host.boot, self.dice.pick((1, 20 * USEC_PER_MSEC, TIMING.election_max))
-                    self.after(self.dice.below(delay),
+                    boot, delay = host.boot, self.rng.pick((1, 20 * USEC_PER_MSEC, TIMING.election_max))
+                    self.after(self.rng.below(delay),
                                lambda: self.when_awake(host, boot, lambda: self._propose_again(host, req)))
 
     def _propose_again(self, host: Host, req: ReqId) -> None:

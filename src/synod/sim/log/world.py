@@ -13,7 +13,7 @@ from synod.log.protocol.effects import Committed, Effect, Install, Persist, Send
 from synod.log.protocol.events import Event, Several, Tick
 from synod.log.protocol.messages import Message
 from synod.log.protocol.timing import Timing
-from synod.sim.core.clock import Dice
+from synod.sim.core.clock import Rng
 from synod.sim.core.trace import Trace
 from synod.sim.log.checks import Judge
 from synod.sim.log.host import Host
@@ -44,7 +44,7 @@ class World:
     def boot(self, host: Host) -> None:
         """Start a node that is down; raise StorageError if its disk does not let it."""
         self.judge.forget(host.name)
-        host.start(Dice((self.seed, host.name, host.boot)), self.timing)
+        host.start(Rng((self.seed, host.name, host.boot)), self.timing)
         self.step(host, Tick())
 
     def step(self, host: Host, event: Event) -> tuple[Effect, ...]:

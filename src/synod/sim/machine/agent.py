@@ -14,26 +14,26 @@ from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.requests import (
+    AwaitRequest,
+    GateRequest,
+    HoldRequest,
     LeaveForShutdown,
     PassReload,
-    Place,
-    ReleaseHold,
     Request,
     Unmanage,
-    Want,
 )
 from synod.gossip import events as gossip
 from synod.log.protocol.effects import Ask, Persist
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import mirror_of
-from synod.sim.core.clock import Alarm, Dice, Timekeeper
+from synod.sim.core.clock import Alarm, Rng, Timekeeper
 from synod.sim.machine.bus import REFRESH_USEC, Bus
 from synod.sim.machine.disk import Disk
-from synod.sim.machine.gossip import Gossiper
+from synod.sim.machine.gossip import GossipService
 from synod.sim.machine.network import Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
-from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_memo
+from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_saved_state
 
 FENCE_USEC: Final = 1500 * USEC_PER_MSEC
 """What a fence device takes at most."""
@@ -45,7 +45,7 @@ _FileEffect = (
     | effects.RemoveUp
     | effects.MarkStop
     | effects.UnmarkStop
-    | effects.WriteMemo
+    | effects.WriteSavedState
     | effects.WriteLease
     | effects.RemoveLease
 )
@@ -97,7 +97,7 @@ class Machine(Protocol):
     def opened(self, unit: UnitName) -> None:
         """Note that a grant file was written."""
 
-    def feed_fuse(self, until: int) -> None:
+    def ping_watchdog(self, until: int) -> None:
         """Put off the reset."""
 
 
@@ -105,19 +105,19 @@ class Agent:
     """A running synodd."""
 
     def __init__(
-        self, machine: Machine, node: Node, clock: Timekeeper, dice: Dice, network: Network
+        self, machine: Machine, node: Node, clock: Timekeeper, rng: Rng, network: Network
     ) -> None:
         self.machine = machine
         self.node = node
         self.is_alive = True
         self._clock = clock
-        self._dice = dice
+        self._rng = rng
         self._network = network
         self._clients: dict[int, Replied] = {}
         self._waiters: dict[int, Waiter] = {}
         self._client = 0
         self._fed_until = 0
-        self.bus = Bus(machine, clock, dice, self._later, self.step, lambda: self.node.charges)
+        self.bus = Bus(machine, clock, rng, self._later, self.step, lambda: self.node.charges)
         self._unread: dict[Waiter, Exited] = {}
         """Waiters whose question cannot be understood before PID 1 answers."""
         self._alarm = Alarm(
@@ -127,8 +127,8 @@ class Agent:
             lambda: self.node.deadline if self.is_alive else None,
             lambda: self.step(events.Tick()),
         )
-        self._gossiper = Gossiper(
-            machine.name, clock, dice.fork("gossip", node.desk.boot, node.desk.agent), network, self.step,
+        self._gossip_service = GossipService(
+            machine.name, clock, rng.fork("gossip", node.view.boot, node.view.agent), network, self.step,
             self._later,
         )  # fmt: skip
         self._backlog: list[Callable[[], None]] | None = None
@@ -141,7 +141,7 @@ class Agent:
         self.step(events.Tick())
         self._gossip(gossip.Tick())
         span = self.machine.files.reading_usec
-        self._later(self._dice.between(1, 30) * USEC_PER_MSEC, lambda: self.bus.begin(span))
+        self._later(self._rng.between(1, 30) * USEC_PER_MSEC, lambda: self.bus.begin(span))
         self._later(REFRESH_USEC, self.bus.keep_watch)
 
     def end(self, *, is_silent: bool) -> list[Waiter]:
@@ -210,22 +210,22 @@ class Agent:
 
     def received_datagram(self, peer: NodeName, data: bytes) -> None:
         """Hand a datagram over."""
-        self._do(lambda: self._gossiper.receive(peer, data))
+        self._do(lambda: self._gossip_service.receive(peer, data))
 
     def link_changed(self, *, is_up: bool) -> None:
         """Tell the node, and gossip, of this machine's own link."""
-        self._gossip(gossip.OwnLink(is_up=is_up))
+        self._gossip(gossip.LinkMonitor(is_up=is_up))
         self.step(events.OwnLinkChanged(is_up=is_up))
 
     def _gossip(self, event: gossip.Event) -> None:
-        self._do(lambda: self._gossiper.step(event))
+        self._do(lambda: self._gossip_service.step(event))
 
     # Clients
 
     def ask(self, request: Request, replied: Replied) -> int:
         """Take a client's request; return its number."""
         client = self._enter(replied)
-        self.step(events.Asked(client=client, request=request))
+        self.step(events.RequestReceived(client=client, request=request))
         return client
 
     def _enter(self, replied: Replied) -> int:
@@ -242,13 +242,13 @@ class Agent:
         request: Request
         match waiter.verb:
             case "place":
-                request = Place(unit=subject, job=self.machine.services.job_of(subject))
+                request = GateRequest(unit=subject, job=self.machine.services.job_of(subject))
             case "want":
-                request = Want(unit=subject)
+                request = AwaitRequest(unit=subject)
                 self.bus.glance(mirror_of(subject))
             case "release":
                 seen = self.machine.services.show(subject)
-                request = ReleaseHold(
+                request = HoldRequest(
                     unit=subject, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
                     since=Usec(waiter.begun),
                 )  # fmt: skip
@@ -258,11 +258,11 @@ class Agent:
                 request = LeaveForShutdown()
         client = self._enter(lambda status, text: exited(waiter, status, text))
         self._waiters[client] = waiter
-        asked = events.Asked(client=client, request=request)
-        if isinstance(request, Place | ReleaseHold):
+        asked = events.RequestReceived(client=client, request=request)
+        if isinstance(request, GateRequest | HoldRequest):
             # What is known of the unit and its hold must not be older than the question.
             self.bus.read(subject)
-            if isinstance(request, ReleaseHold):
+            if isinstance(request, HoldRequest):
                 self.bus.read(waiter.unit)
             self.bus.hear(asked)
         else:
@@ -282,7 +282,7 @@ class Agent:
 
     def reconnected(self) -> None:
         """Read everything again: PID 1 is back; and take the questions that waited for it."""
-        self._do(self._feed_fuse)
+        self._do(self._ping_watchdog)
         self._do(self.bus.connected)
         unread, self._unread = self._unread, {}
         for waiter, exited in unread.items():
@@ -313,20 +313,20 @@ class Agent:
                 self.bus.run(effect)
             case effects.Prepare():
                 pass  # units are not loaded here
-            case effects.Look():
-                self.bus.look(effect)
+            case effects.RefreshUnit():
+                self.bus.refresh(effect)
             case effects.Report():
                 machine.note(effect)
             case effects.Left():
                 machine.left()
             case effects.LogClosed():
                 machine.log_closed(effect)
-            case effects.FeedFuse(until=until):
+            case effects.PingWatchdog(until=until):
                 self._fed_until = until
-                self._later(self._dice.below(3 * USEC_PER_MSEC), self._feed_fuse)
+                self._later(self._rng.below(3 * USEC_PER_MSEC), self._ping_watchdog)
             case effects.Fence(order=order, target=target):
                 self._fence(order, target)
-            case effects.Reincarnated(boot=boot):
+            case effects.WriteIncarnation(boot=boot):
                 machine.incarnation = boot
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
                 self._answer(effect)
@@ -347,11 +347,11 @@ class Agent:
                 self.step(events.FenceReported(order=order, is_confirmed=behaviour == "works", text=text))
 
         if behaviour != "hangs":
-            self._clock.after(self._dice.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
+            self._clock.after(self._rng.between(50 * USEC_PER_MSEC, FENCE_USEC), report)
 
-    def _feed_fuse(self) -> None:
+    def _ping_watchdog(self) -> None:
         if self._clock.now < self._fed_until and not self.machine.is_reexecuting:
-            self.machine.feed_fuse(self._fed_until)
+            self.machine.ping_watchdog(self._fed_until)
 
     def _put_file(
         self, effect: _FileEffect
@@ -371,8 +371,8 @@ class Agent:
                 run[STOP + unit] = 0
             case effects.UnmarkStop(unit=unit):
                 run.pop(STOP + unit, None)
-            case effects.WriteMemo(unit=unit, memo=memo):
-                put_memo(run, unit, memo)
+            case effects.WriteSavedState(unit=unit, saved_state=saved_state):
+                put_saved_state(run, unit, saved_state)
             case effects.WriteLease():
                 run[LEASE] = 0
             case effects.RemoveLease():
@@ -387,7 +387,7 @@ class Agent:
                 self._waiters.pop(client, None)
                 assert replied is not None or client <= self._client, f"reply to nobody: {effect}"
                 if replied is not None:  # what is in the socket is read, whatever becomes of the agent
-                    self._clock.after(self._dice.below(USEC_PER_MSEC), lambda: replied(status, text))
+                    self._clock.after(self._rng.below(USEC_PER_MSEC), lambda: replied(status, text))
             case effects.ShowStatus(client=client, text=text):
                 if client in self._waiters:
                     self._waiters[client].shown = text

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol import effects, events
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import (
@@ -21,13 +21,13 @@ from synod.model.unit_state import (
     LocalUnit,
     Tally,
     bound_of,
-    due_of,
     hold_of,
     mirror_of,
+    pending_of,
     subject_of,
     unclear,
 )
-from synod.sim.core.clock import Dice, Timekeeper
+from synod.sim.core.clock import Rng, Timekeeper
 from synod.sim.machine.pid1 import ServiceManager
 
 RECHECK_USEC: Final = 50 * USEC_PER_MSEC
@@ -64,14 +64,14 @@ class Bus:
         self,
         host: Host,
         clock: Timekeeper,
-        dice: Dice,
+        rng: Rng,
         later: Callable[[int, Callable[[], None]], None],
         feed: Callable[[events.Event], None],
         charges: Callable[[], tuple[UnitName, ...]],
     ) -> None:
         self._host = host
         self._clock = clock
-        self._dice = dice
+        self._rng = rng
         self._later = later
         self._feed = feed
         self._list_charges = charges
@@ -97,7 +97,7 @@ class Bus:
         if not self._is_reading:
             self.load_specs()
             return
-        self._watch({FUSE: None})
+        self._watch({WATCHDOG: None})
         self._later(span // 2, lambda: self._watch(self._wanted()))
         self._later(span, self._end_reading)
 
@@ -151,7 +151,7 @@ class Bus:
             del self._signalled[unit]
             self.read(unit)
 
-        self._later(self._dice.below(USEC_PER_MSEC), read)
+        self._later(self._rng.below(USEC_PER_MSEC), read)
 
     def _read_later(self, unit: UnitName) -> None:
         if unit in self._put_off:
@@ -179,9 +179,9 @@ class Bus:
             self.hear(events.JobDropped(unit=unit, is_late=result == "timeout"))
 
     def _wanted(self) -> dict[UnitName, None]:
-        wanted: dict[UnitName, None] = {FUSE: None}
+        wanted: dict[UnitName, None] = {WATCHDOG: None}
         for unit, spec in self._host.specs.items():
-            wanted |= dict.fromkeys((unit, hold_of(unit), due_of(unit), mirror_of(unit), bound_of(unit)))
+            wanted |= dict.fromkeys((unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)))
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
         for unit in self._charges:
@@ -227,29 +227,31 @@ class Bus:
         self._put_off.pop(unit, None)
         known = self._look(unit) if not self._host.is_reexecuting else None
         if known is not None:
-            self.hear(events.UnitSeen(unit=known))
+            self.hear(events.UnitObserved(unit=known))
 
     def hear(self, event: events.Event) -> None:
         """Deliver what was read, in the order in which it was read."""
-        delay = self._dice.between(self._host.news_usec // 10, self._host.news_usec)
+        delay = self._rng.between(self._host.news_usec // 10, self._host.news_usec)
         self._heard_until = max(self._heard_until, self._clock.now + delay)
         self._clock.after(self._heard_until - self._clock.now, lambda: self._feed(event))
 
-    def look(self, effect: effects.Look) -> None:
+    def refresh(self, effect: effects.RefreshUnit) -> None:
         """Read a unit from now on, however long PID 1 cannot be asked."""
-        self._later(self._dice.below(USEC_PER_MSEC), lambda: self._look_now(effect))
+        self._later(self._rng.below(USEC_PER_MSEC), lambda: self._look_now(effect))
 
-    def _look_now(self, effect: effects.Look) -> None:
+    def _look_now(self, effect: effects.RefreshUnit) -> None:
         if self._host.is_reexecuting:
             self._later(RECHECK_USEC, lambda: self._look_now(effect))
             return
-        self.hear(events.Looked(look=effect.look, unit=self._note(self._show(effect.unit))))
+        self.hear(
+            events.UnitRefreshed(refresh_id=effect.refresh_id, unit=self._note(self._show(effect.unit)))
+        )
 
     # Jobs
 
     def run(self, effect: effects.RunJob) -> None:
         """Call for a job; calls arrive in the order in which they are made."""
-        self._called_until = max(self._called_until, self._clock.now + self._dice.below(USEC_PER_MSEC))
+        self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
     def _call(self, effect: effects.RunJob) -> None:
@@ -264,7 +266,7 @@ class Bus:
             return
         if self._host.is_reexecuting and result != "unknown":
             result = "missed"
-        self._later(self._dice.below(USEC_PER_MSEC), lambda: self._tell(effect, result))
+        self._later(self._rng.below(USEC_PER_MSEC), lambda: self._tell(effect, result))
 
     def _tell(self, effect: effects.RunJob, result: str) -> None:
         if result == "missed" and self._host.is_reexecuting:

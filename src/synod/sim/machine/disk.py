@@ -10,7 +10,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.log.protocol.effects import Persist
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.stored import Stored
-from synod.sim.core.clock import Dice, Timekeeper
+from synod.sim.core.clock import Rng, Timekeeper
 
 Answer = Callable[[int, str], None]
 """Called with the sequence number of a write and why it failed, empty when it is durable."""
@@ -24,9 +24,9 @@ SNAPSHOT_TIMES: Final = 5
 class Disk:
     """What is durable, and what is on its way."""
 
-    def __init__(self, clock: Timekeeper, dice: Dice) -> None:
+    def __init__(self, clock: Timekeeper, rng: Rng) -> None:
         self._clock = clock
-        self._dice = dice
+        self._rng = rng
         self._writing: deque[Persist] = deque()
         self._saving: deque[Snapshot] = deque()
         """Of writes that are durable."""
@@ -59,7 +59,7 @@ class Disk:
 
         def save_later() -> None:
             if self._saving and life == self._life:
-                delay = self._dice.between(self.delay_usec // 10, SNAPSHOT_TIMES * self.delay_usec)
+                delay = self._rng.between(self.delay_usec // 10, SNAPSHOT_TIMES * self.delay_usec)
                 self._clock.after(delay, save)
 
         def save() -> None:
@@ -72,15 +72,15 @@ class Disk:
                 saved(self._save())
                 save_later()  # a sync may have completed the writes of several
 
-        self._clock.after(self._dice.between(self.delay_usec // 10, self.delay_usec), done)
+        self._clock.after(self._rng.between(self.delay_usec // 10, self.delay_usec), done)
 
     def crash(self) -> None:
         """End the writer's life; of what was not synced some beginning happens to be there."""
         self._life += 1
         is_writable = not self.is_broken and not self._has_failed
-        for _ in range(self._dice.below(len(self._writing) + 1) if is_writable else 0):
+        for _ in range(self._rng.below(len(self._writing) + 1) if is_writable else 0):
             self._complete()
-        if self._saving and is_writable and self._dice.chance(0.5):
+        if self._saving and is_writable and self._rng.chance(0.5):
             self._save()
         self._has_failed = False
         self._writing.clear()

@@ -12,28 +12,28 @@ from synod.gossip import effects, events
 from synod.gossip.codec import decode_gossip, encode_gossip
 from synod.gossip.machine import Gossip
 from synod.gossip.timing import Timing
-from synod.sim.core.clock import Alarm, Dice, Later, Timekeeper
+from synod.sim.core.clock import Alarm, Later, Rng, Timekeeper
 from synod.sim.machine.network import Network
 
 SET_BACK_CHANCE: Final = 0.05
 """How often a machine's time of day was set back, so that its agent begins with an incarnation too low."""
 
 
-class Gossiper:
+class GossipService:
     """From the start of an agent to its end."""
 
     def __init__(
         self,
         name: NodeName,
         clock: Timekeeper,
-        dice: Dice,
+        rng: Rng,
         network: Network,
         feed: Callable[[node_events.Event], None],
         later: Later,
         timing: Timing | None = None,
     ) -> None:
-        incarnation = 1 if dice.chance(SET_BACK_CHANCE) else int(clock.now)
-        self.core = Gossip(name=name, entropy=dice, incarnation=incarnation, timing=timing)
+        incarnation = 1 if rng.chance(SET_BACK_CHANCE) else int(clock.now)
+        self.core = Gossip(name=name, entropy=rng, incarnation=incarnation, timing=timing)
         self._name = name
         self._clock = clock
         self._network = network

@@ -9,7 +9,7 @@ from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN
 from synod.engine.fencing.lease import LeaseTiming
-from synod.engine.fencing.watchdog import FUSE
+from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.node import Node
 from synod.engine.protocol import effects, events
 from synod.log.protocol.effects import Ask
@@ -17,14 +17,22 @@ from synod.log.protocol.membership import Configuration
 from synod.log.raft.machine import Raft
 from synod.model.rows import LEASE_USEC
 from synod.model.spec import UnitSpec
-from synod.sim.core.clock import Clock, Dice, DriftingClock, Timekeeper
+from synod.sim.core.clock import Clock, DriftingClock, Rng, Timekeeper
 from synod.sim.machine.agent import Agent
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.network import Network
 from synod.sim.machine.pid1 import ServiceManager
 from synod.sim.machine.pid1_state import Waiter
-from synod.sim.machine.unit_files import STOP, UP, Behaviour, UnitFiles, gates_of, memos_of, units_below
-from synod.sim.machine.watchdog import Fuse
+from synod.sim.machine.unit_files import (
+    STOP,
+    UP,
+    Behaviour,
+    UnitFiles,
+    gates_of,
+    saved_states_of,
+    units_below,
+)
+from synod.sim.machine.watchdog import Watchdog
 
 RETRY_USEC: Final = 100 * USEC_PER_MSEC
 """Between two attempts of a waiter to reach the agent, and RestartSec= of the agent."""
@@ -34,7 +42,7 @@ HANG_USEC: Final = 10 * USEC_PER_SEC
 """WatchdogSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
 """How long news of PID 1 are under way at most, on a machine that is not busy."""
-BOOT_PATIENCE_USEC: Final = 5 * USEC_PER_SEC
+BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
 """How long a waiter tries to reach the agent while the machine boots (safety rule 4.3)."""
 
 MakeNode = Callable[..., Node]
@@ -60,16 +68,16 @@ class Machine:
     """A node of the cluster as hardware and software below the agent's logic."""
 
     def __init__(
-        self, name: NodeName, clock: Clock, dice: Dice, network: Network, watch: Watch, make_node: MakeNode
+        self, name: NodeName, clock: Clock, rng: Rng, network: Network, watch: Watch, make_node: MakeNode
     ) -> None:
         self.name = name
         self.clock: Timekeeper = clock
         """What this machine's own timers run by."""
-        self.dice = dice
+        self.rng = rng
         self._network = network
         self._watch = watch
         self._make_node = make_node
-        self.disk = Disk(clock, dice)
+        self.disk = Disk(clock, rng)
         self.files = UnitFiles(name)
         self.behaviours: dict[UnitName, Behaviour] = {}
         self.enabled: list[UnitName] = []
@@ -103,13 +111,13 @@ class Machine:
         """What a device that works does to its target."""
         self.ask_service: Callable[[Ask], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
-        self._fuse = self._new_fuse()
+        self._watchdog = self._new_watchdog()
         self.services = self._new_services()
 
     def drift(self, clock: Clock, ppm: int) -> None:
         """Let the machine's clock run faster or slower than the world's, before it is switched on."""
         self.clock = DriftingClock(clock, ppm)
-        self.disk = Disk(self.clock, self.dice)
+        self.disk = Disk(self.clock, self.rng)
 
     @property
     def specs(self) -> dict[UnitName, UnitSpec]:
@@ -131,18 +139,18 @@ class Machine:
         self.boots += 1
         self._agents = 0
         self.run.clear()
-        self.services, self._fuse = self._new_services(), self._new_fuse()
+        self.services, self._watchdog = self._new_services(), self._new_watchdog()
         self.is_agent_wanted, self.is_going_down, self.is_reexecuting = True, False, False
-        services, delay = self.services, self.dice.between(20, 300) * USEC_PER_MSEC
+        services, delay = self.services, self.rng.between(20, 300) * USEC_PER_MSEC
         self.start_agent_later(delay)
-        self.clock.after(self.dice.between(20, 300) * USEC_PER_MSEC, lambda: self._boot_units(services))
+        self.clock.after(self.rng.between(20, 300) * USEC_PER_MSEC, lambda: self._boot_units(services))
 
     def _new_services(self) -> ServiceManager:
         return ServiceManager(self.clock, self.files, self.behaviours, self)
 
-    def _new_fuse(self) -> Fuse:
+    def _new_watchdog(self) -> Watchdog:
         boot = self.boots
-        return Fuse(self.clock, self.dice, lambda: self.reset() if self.boots == boot else None)
+        return Watchdog(self.clock, self.rng, lambda: self.reset() if self.boots == boot else None)
 
     def _boot_units(self, services: ServiceManager) -> None:
         if services is self.services and self.is_on:
@@ -191,7 +199,7 @@ class Machine:
 
         if self.agent is not None:
             self.agent.step(events.ShutdownBegun())
-        self.clock.after(self.dice.below(60) * USEC_PER_MSEC, lambda: services.shut_down(down))
+        self.clock.after(self.rng.below(60) * USEC_PER_MSEC, lambda: services.shut_down(down))
 
     # The agent
 
@@ -214,9 +222,9 @@ class Machine:
             name=self.name,
             boot=self.boot,
             agent=self._agents,
-            ledger=Raft(
+            log_core=Raft(
                 name=self.name,
-                entropy=self.dice.fork("node", self.boots, self._agents),
+                entropy=self.rng.fork("node", self.boots, self._agents),
                 durable=self.disk.stored.durable,
                 initial=Configuration.of(voters=self.founders),
                 tail_bytes=self.growth_bytes_min,
@@ -225,11 +233,11 @@ class Machine:
             gates=gates_of(self.run),
             up_files=units_below(self.run, UP),
             stops=units_below(self.run, STOP),
-            memos=memos_of(self.run),
+            saved_states=saved_states_of(self.run),
             lease=LeaseTiming(asked=Usec(self.leases[(self.boots + self._agents) % len(self.leases)])),
             growth_bytes_min=self.growth_bytes_min,
         )
-        self.agent = Agent(self, node, self.clock, self.dice, self._network)
+        self.agent = Agent(self, node, self.clock, self.rng, self._network)
         self.agent.start()
         if self.is_going_down and self.agent is not None:
             self.agent.step(events.ShutdownBegun())
@@ -238,7 +246,7 @@ class Machine:
         """Kill -9 the agent; PID 1 starts it again."""
         if self.agent is not None:
             self._end_agent(is_silent=False)
-            self.start_agent_later(RETRY_USEC + self.dice.between(50, 300) * USEC_PER_MSEC)
+            self.start_agent_later(RETRY_USEC + self.rng.between(50, 300) * USEC_PER_MSEC)
 
     def freeze_agent(self, span: int) -> None:
         """Stop the agent's process for a while; PID 1 kills and starts it when that takes too long."""
@@ -350,10 +358,10 @@ class Machine:
 
     def moved(self, unit: UnitName, old: str, new: str) -> None:
         """Pass a change of state on."""
-        if unit == FUSE and new == "active":
-            self._fuse.light()
-        elif unit == FUSE:
-            self._fuse.put_out()
+        if unit == WATCHDOG and new == "active":
+            self._watchdog.light()
+        elif unit == WATCHDOG:
+            self._watchdog.put_out()
         self._watch.moved(self, unit, old, new)
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
@@ -363,18 +371,18 @@ class Machine:
     # The fuse
 
     @property
-    def fuse_left(self) -> int:
+    def watchdog_left(self) -> int:
         """How long the fuse burns on without being fed."""
-        return self._fuse.left
+        return self._watchdog.left
 
-    def feed_fuse(self, until: int) -> None:
+    def ping_watchdog(self, until: int) -> None:
         """Put off the reset: PID 1 got a keep-alive message."""
-        self._fuse.feed(until)
+        self._watchdog.feed(until)
 
     def reset(self) -> None:
         """Reset the machine, as a fuse or a reboot --force --force does: everything ends, then it boots."""
         if self.is_on:
-            self._end_agent(is_silent=self.dice.chance(0.5))
+            self._end_agent(is_silent=self.rng.chance(0.5))
             self.power_cut()
             self.power_on_later(USEC_PER_SEC)
 
@@ -392,8 +400,8 @@ class Machine:
         """Let a waiter look for the agent; gates and awaits want it, so that it is started for them."""
         if waiter.verb in ("place", "want") and self.is_member and not self.is_agent_wanted:
             self.is_agent_wanted = True
-            self.start_agent_later(self.dice.between(50, 300) * USEC_PER_MSEC)
-        self._ask_later(waiter, self.dice.between(1, 5) * USEC_PER_MSEC, self.clock.now)
+            self.start_agent_later(self.rng.between(50, 300) * USEC_PER_MSEC)
+        self._ask_later(waiter, self.rng.between(1, 5) * USEC_PER_MSEC, self.clock.now)
 
     def hang_up(self, waiter: Waiter) -> None:
         """Note that PID 1 killed a waiter."""
@@ -406,10 +414,10 @@ class Machine:
         def call() -> None:
             if not waiter.is_alive or not self.is_on:
                 return
-            is_hopeless = "booted" not in self.run and self.clock.now - begun >= BOOT_PATIENCE_USEC
+            has_timed_out = "booted" not in self.run and self.clock.now - begun >= BOOT_TIMEOUT_USEC
             if self.agent is not None:
                 self.agent.serve(waiter, self._exited)
-            elif not self.is_member or (waiter.verb in ("place", "want") and is_hopeless):
+            elif not self.is_member or (waiter.verb in ("place", "want") and has_timed_out):
                 self._exited(waiter, 0, "there is no agent")
             else:
                 self._ask_later(waiter, RETRY_USEC, begun)

@@ -19,7 +19,7 @@ from typing import Final, Protocol
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC
-from synod.sim.core.clock import Clock, Dice
+from synod.sim.core.clock import Clock, Rng
 
 SLOWEST: Final = 4
 """How many times longer than the longest message of a stream a datagram may take."""
@@ -34,9 +34,9 @@ Pair = tuple[NodeName, NodeName]
 class Datagrams:
     """The UDP half of all nodes' ports."""
 
-    def __init__(self, clock: Clock, dice: Dice, is_cut: Callable[[NodeName, NodeName], bool]) -> None:
+    def __init__(self, clock: Clock, rng: Rng, is_cut: Callable[[NodeName, NodeName], bool]) -> None:
         self._clock = clock
-        self._dice = dice
+        self._rng = rng
         self._is_cut = is_cut
         self._ends: dict[NodeName, Receive] = {}
         self.loss_chance = 0.01
@@ -54,10 +54,10 @@ class Datagrams:
 
     def send(self, source: NodeName, target: NodeName, data: bytes, delay_usec: int) -> None:
         """Send one; ``delay_usec`` is the longest time of a message on a stream."""
-        if source not in self._ends or self._is_cut(source, target) or self._dice.chance(self.loss_chance):
+        if source not in self._ends or self._is_cut(source, target) or self._rng.chance(self.loss_chance):
             return
-        for _ in range(2 if self._dice.chance(self.repeat_chance) else 1):
-            delay = self._dice.between(delay_usec // 10, SLOWEST * delay_usec)
+        for _ in range(2 if self._rng.chance(self.repeat_chance) else 1):
+            delay = self._rng.between(delay_usec // 10, SLOWEST * delay_usec)
             self._clock.after(delay, lambda: self._arrive(source, target, data))
 
     def _arrive(self, source: NodeName, target: NodeName, data: bytes) -> None:
@@ -97,9 +97,9 @@ class _Stream:
 class Network:
     """All streams, and what is wrong with the links."""
 
-    def __init__(self, clock: Clock, dice: Dice) -> None:
+    def __init__(self, clock: Clock, rng: Rng) -> None:
         self._clock = clock
-        self._dice = dice
+        self._rng = rng
         self._ends: dict[NodeName, Endpoint] = {}
         self._wanted: dict[Pair, None] = {}
         self._streams: dict[Pair, _Stream] = {}
@@ -109,7 +109,7 @@ class Network:
         self._mute: dict[NodeName, None] = {}
         self._unplugged: dict[NodeName, None] = {}
         """Machines whose kernel knows that there is no carrier."""
-        self.datagrams = Datagrams(clock, dice.fork("datagrams"), self.is_cut)
+        self.datagrams = Datagrams(clock, rng.fork("datagrams"), self.is_cut)
         self.delay_usec = 1 * USEC_PER_MSEC
         """Longest time of one message; the shortest is a tenth of it."""
         self.reset_chance = 0.0
@@ -171,7 +171,7 @@ class Network:
         stream = self._streams.get(pair)
         if stream is None or source not in self._ends:
             return
-        if self.reset_chance and self._dice.chance(self.reset_chance):
+        if self.reset_chance and self._rng.chance(self.reset_chance):
             self._drop_soon(pair)
             return
         queue = stream.queue[target]
@@ -219,7 +219,7 @@ class Network:
                     self._ends[name].connected(peer)
 
         if pair not in self._streams:
-            self._clock.after(self._delay() + self._dice.below(20 * USEC_PER_MSEC), established)
+            self._clock.after(self._delay() + self._rng.below(20 * USEC_PER_MSEC), established)
 
     def _dial_again(self, name: NodeName) -> None:
         for pair in list(self._wanted):
@@ -250,7 +250,7 @@ class Network:
             if stream is not None and is_still_so():
                 self._drop(pair, stream, silent())
 
-        self._clock.after(HEARTBEAT_TIMEOUT_USEC + self._dice.below(200 * USEC_PER_MSEC), noticed)
+        self._clock.after(HEARTBEAT_TIMEOUT_USEC + self._rng.below(200 * USEC_PER_MSEC), noticed)
 
     def _pump(self, pair: Pair, stream: _Stream, target: NodeName) -> None:
         queue = stream.queue[target]
@@ -271,7 +271,7 @@ class Network:
         self._clock.after(queue[0][0] - self._clock.now, arrive)
 
     def _delay(self) -> int:
-        return self._dice.between(self.delay_usec // 10, self.delay_usec)
+        return self._rng.between(self.delay_usec // 10, self.delay_usec)
 
     # Links
 

@@ -14,7 +14,7 @@ from synod.base.ids import UnitName
 from synod.model.unit_state import DOWN_STATES, DRAIN, LocalUnit
 from synod.sim.core.clock import Timekeeper
 from synod.sim.machine.pid1_jobs import Job, Listener, blockers, is_conflicting, merge, outcome, transaction
-from synod.sim.machine.pid1_state import Surroundings, Unit, Waiter
+from synod.sim.machine.pid1_state import Environment, Unit, Waiter
 from synod.sim.machine.unit_files import Behaviour, UnitFile, UnitFiles
 
 _UP: Final = ("active", "activating")
@@ -24,7 +24,7 @@ class ServiceManager:
     """One boot of PID 1."""
 
     def __init__(self, clock: Timekeeper, files: UnitFiles, behaviours: dict[UnitName, Behaviour],
-                 around: Surroundings) -> None:
+                 around: Environment) -> None:
         self._clock = clock
         self._files = files
         self._behaviours = behaviours
@@ -241,11 +241,11 @@ class ServiceManager:
         job.is_running = True
         if job.verb == "start" and self._unit(job.unit).sub == "auto-restart":
             job.verb = "restart"  # so the conditions are looked at
-        verdict = self._start(job.unit) if job.verb == "start" else self._stop(job.unit)
-        if verdict == "again":
+        result = self._start(job.unit) if job.verb == "start" else self._stop(job.unit)
+        if result == "again":
             job.is_running, job.is_put_off = False, True
-        elif verdict:
-            self._finish(job, verdict)
+        elif result:
+            self._finish(job, result)
 
     def _start(self, name: UnitName) -> str:
         unit = self._unit(name)

@@ -24,7 +24,7 @@ class Waiter:
     shown: str = ""
 
 
-class Surroundings(Protocol):
+class Environment(Protocol):
     """What PID 1 touches outside of itself."""
 
     def exists(self, path: str) -> bool:
@@ -83,7 +83,7 @@ class Unit:
         self.has_worked = self.behaviour.is_brief
         return self.has_worked
 
-    def reload(self, around: Surroundings, now: int) -> str:
+    def reload(self, around: Environment, now: int) -> str:
         """Reload the unit, and let its hold pass that on where it has to; return the result of the job."""
         if self.active != "active":
             return "failed"

@@ -9,8 +9,8 @@ from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.fencing.watchdog import FUSE
-from synod.model.saved_state import Memo, format_memo, parse_memo
+from synod.engine.fencing.watchdog import WATCHDOG
+from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import DRAIN, bound_of, gate_of, hold_of, mirror_of
 
@@ -18,7 +18,7 @@ LEASE: Final = "lease"
 GRANT: Final = "grant/"
 UP: Final = "up/"
 STOP: Final = "stop/"
-MEMO: Final = "memo/"
+SAVED_STATE: Final = "memo/"
 """Files and folders below /run/synod that conditions look at."""
 
 
@@ -136,7 +136,7 @@ def of_synod(unit: UnitName) -> UnitFile | None:
             )
         case "synod-due":
             return UnitFile(unit=unit, part_of=(subject,), outlives_shutdown=True)
-        case _ if unit == FUSE:
+        case _ if unit == WATCHDOG:
             return UnitFile(unit=unit, outlives_shutdown=True)
         case _ if unit == DRAIN:
             return UnitFile(unit=unit, asks_at_stop="leave", timeout_usec=120 * USEC_PER_SEC)
@@ -231,14 +231,14 @@ def units_below(run: dict[str, int], folder: str) -> tuple[UnitName, ...]:
     return tuple(UnitName(path.removeprefix(folder)) for path in run if path.startswith(folder))
 
 
-def put_memo(run: dict[str, int], unit: UnitName, memo: Memo) -> None:
+def put_saved_state(run: dict[str, int], unit: UnitName, saved_state: SavedState) -> None:
     """Write a memo; a file holds a number here, so its text is a part of its name."""
-    for path in [path for path in run if path.startswith(f"{MEMO}{unit}/")]:
+    for path in [path for path in run if path.startswith(f"{SAVED_STATE}{unit}/")]:
         del run[path]
-    run[f"{MEMO}{unit}/{format_memo(memo)}"] = 0
+    run[f"{SAVED_STATE}{unit}/{format_saved_state(saved_state)}"] = 0
 
 
-def memos_of(run: dict[str, int]) -> dict[UnitName, Memo]:
+def saved_states_of(run: dict[str, int]) -> dict[UnitName, SavedState]:
     """Return the memos that an earlier agent left in /run/synod."""
-    found = [path.split("/", 2) for path in run if path.startswith(MEMO)]
-    return {UnitName(unit): parse_memo(text) for _, unit, text in found}
+    found = [path.split("/", 2) for path in run if path.startswith(SAVED_STATE)]
+    return {UnitName(unit): parse_saved_state(text) for _, unit, text in found}

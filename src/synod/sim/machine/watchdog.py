@@ -9,20 +9,20 @@ from collections.abc import Callable
 from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC
-from synod.sim.core.clock import Dice, Timekeeper
+from synod.sim.core.clock import Rng, Timekeeper
 
-FUSE_USEC: Final = 4750 * USEC_PER_MSEC
+WATCHDOG_USEC: Final = 4750 * USEC_PER_MSEC
 """WatchdogSec= of synod-fuse.service."""
 LATE_USEC: Final = 250 * USEC_PER_MSEC
 RESET_USEC: Final = 100 * USEC_PER_MSEC
 
 
-class Fuse:
+class Watchdog:
     """The watchdog of one boot."""
 
-    def __init__(self, clock: Timekeeper, dice: Dice, reset: Callable[[], None]) -> None:
+    def __init__(self, clock: Timekeeper, rng: Rng, reset: Callable[[], None]) -> None:
         self._clock = clock
-        self._dice = dice
+        self._rng = rng
         self._reset = reset
         self._until: int | None = None
         self._end: int | None = None
@@ -35,7 +35,7 @@ class Fuse:
 
     def light(self) -> None:
         """Begin to burn."""
-        self._set(self._clock.now + FUSE_USEC)
+        self._set(self._clock.now + WATCHDOG_USEC)
         self._watch()
 
     def put_out(self) -> None:
@@ -51,7 +51,7 @@ class Fuse:
                 self._watch()
 
     def _set(self, end: int) -> None:
-        self._end, self._until = end, end + self._dice.below(LATE_USEC)
+        self._end, self._until = end, end + self._rng.below(LATE_USEC)
 
     def _watch(self) -> None:
         self._lives += 1
@@ -63,6 +63,6 @@ class Fuse:
             if self._clock.now < self._until:
                 self._clock.after(self._until - self._clock.now, look)
             else:
-                self._clock.after(self._dice.below(RESET_USEC), self._reset)
+                self._clock.after(self._rng.below(RESET_USEC), self._reset)
 
         self._clock.after(self.left, look)

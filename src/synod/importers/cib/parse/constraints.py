@@ -84,9 +84,11 @@ class Constraints:
         if node is not None and score is not None:
             row = self.names.inventory.members.find(None, node)
             if row is not None and self._is_alive(element, one, row.name):
-                wish = _location_role(role or element.get("role"))
+                wanted = _location_role(role or element.get("role"))
                 scores = {row.name: read_score(score)}
-                self.locations.append(Location(resource=name, scores=scores, role=wish, discovery=discovery))
+                self.locations.append(
+                    Location(resource=name, scores=scores, role=wanted, discovery=discovery)
+                )
             return
         for rule in element.all("rule"):
             scores = {
@@ -95,8 +97,8 @@ class Constraints:
                 if (points := self._rule(rule, one, node.name, match)) is not None
                 and self._is_alive(element, one, node.name)
             }
-            wish = _location_role(rule.get("role"))
-            self.locations.append(Location(resource=name, scores=scores, role=wish, discovery=discovery))
+            wanted = _location_role(rule.get("role"))
+            self.locations.append(Location(resource=name, scores=scores, role=wanted, discovery=discovery))
 
     def _is_alive(self, element: Element, one: Configured, node: str) -> bool:
         """Return whether a constraint with a limited life applies."""

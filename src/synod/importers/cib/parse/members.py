@@ -112,10 +112,10 @@ class Members:
             return
         node.is_online = member > 0
         join, expected = state.get("join"), state.get("expected") or "down"
-        wish = node.attributes.get("terminate")
+        wanted = node.attributes.get("terminate")
         if member < 0 or join == "banned":
             node.is_unclean = True
-        elif is_true(wish) or read_integer(wish) > 0:
+        elif is_true(wanted) or read_integer(wanted) > 0:
             node.is_unclean = not (member <= 0 and online <= 0 and join == "down")
         elif expected.casefold() == "down":
             timeout = self.options.msec("node-pending-timeout") // 1000

@@ -172,7 +172,7 @@ class Inventory:
         facts = Resource(id=identity, name=element.id, kind=KINDS[element.tag])
         one = Configured(element, facts, parent)
         one.meta = self._read_meta(one, number)
-        self._read_wishes(one)
+        self._read_preferences(one)
         self._read_state(one)
         for operations in element.all("operations"):
             one.operations = list(operations.all("op"))
@@ -226,7 +226,7 @@ class Inventory:
             meta["clone"] = str(number)
         return meta
 
-    def _read_wishes(self, one: Configured) -> None:
+    def _read_preferences(self, one: Configured) -> None:
         facts, get, options = one.facts, one.meta.get, self.options
         facts.priority = read_score(get("priority"))
         facts.stickiness = read_score(get("resource-stickiness"))

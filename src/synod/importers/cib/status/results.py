@@ -213,35 +213,35 @@ class Results:
         banned = facts if facts.is_unique else one.top.facts
         remote = self.inventory.members.nodes.get(facts.id)
         is_remote = facts.is_connection and remote is not None and not remote.launcher
-        wish = handling(one, self.inventory.options, entry.task, entry.interval, is_remote=is_remote)
+        wanted = handling(one, self.inventory.options, entry.task, entry.interval, is_remote=is_remote)
         if entry.status == MISSING:
-            if wish is Handling.IGNORE:
+            if wanted is Handling.IGNORE:
                 state.on_fail = Handling.BAN
             ban(self.inventory, banned, node.name)
-            self._record(state, entry, wish)
+            self._record(state, entry, wanted)
             return
         if entry.status == NOT_CONNECTED and node.connection:
             connection = self.inventory.all[node.connection].facts
             if connection.is_managed:
                 connection.is_failed = connection.must_stop = True
         is_stop = entry.task == "stop"
-        if wish is Handling.IGNORE or (wish is Handling.RESTART_CONTAINER and is_stop):
+        if wanted is Handling.IGNORE or (wanted is Handling.RESTART_CONTAINER and is_stop):
             self._succeed(state, entry, entry.expected, is_masked=False)
             facts.ignores_failures = True
-            if wish is Handling.RESTART_CONTAINER and state.on_fail <= Handling.RESTART:
-                state.on_fail = wish
+            if wanted is Handling.RESTART_CONTAINER and state.on_fail <= Handling.RESTART:
+                state.on_fail = wanted
             return
-        self._record(state, entry, wish)
+        self._record(state, entry, wanted)
         if entry.status == HARD:
             ban(self.inventory, banned, node.name)
         elif entry.status == FATAL:
             ban(self.inventory, banned)
 
-    def _record(self, state: State, entry: Entry, wish: Handling) -> None:
+    def _record(self, state: State, entry: Entry, wanted: Handling) -> None:
         """Note a failure and the role in which it leaves the resource."""
         one, facts, node = state.one, state.one.facts, state.node
         state.last_failure = entry
-        state.on_fail = max(state.on_fail, wish)
+        state.on_fail = max(state.on_fail, wanted)
         if entry.task == "stop":
             ban(self.inventory, facts, node.name)
         elif entry.task == "migrate_to":
@@ -250,7 +250,7 @@ class Results:
             self._fail_to_arrive(state, entry)
         elif entry.task == "promote":
             facts.role = Role.PROMOTED
-        elif entry.task == "demote" and wish is Handling.BLOCK:
+        elif entry.task == "demote" and wanted is Handling.BLOCK:
             facts.role, facts.next_role = Role.PROMOTED, Role.STOPPED
         elif entry.task == "demote":
             facts.role = Role.STOPPED if entry.rc == NOT_RUNNING else Role.UNPROMOTED
@@ -258,12 +258,12 @@ class Results:
             facts.role = Role.STOPPED
         elif facts.role < Role.STARTED:
             _activate(one)
-        self._limit(state, entry, wish)
+        self._limit(state, entry, wanted)
 
-    def _limit(self, state: State, entry: Entry, wish: Handling) -> None:
+    def _limit(self, state: State, entry: Entry, wanted: Handling) -> None:
         """Limit the role that a resource may have after a failure."""
         one, facts = state.one, state.one.facts
-        stops = wish is Handling.STOP or (wish is Handling.RESET_REMOTE and one.reconnect_msec > 0)
+        stops = wanted is Handling.STOP or (wanted is Handling.RESET_REMOTE and one.reconnect_msec > 0)
         limit = Role.STOPPED if stops else Role.UNPROMOTED if entry.task == "promote" else Role.STARTED
         if limit is not Role.STARTED:
             facts.next_role = max(facts.next_role, limit)

@@ -219,9 +219,9 @@ class _Translator:
     def _fail_back(self, unit: str) -> None:
         """Let a unit go back to a node as Pacemaker does: if it likes it by more than its stickiness."""
         keys = self.result.units[unit]
-        likings = [read_score(term.rpartition(":")[2]) for term in keys.get("Prefer", ())]
+        affinities = [read_score(term.rpartition(":")[2]) for term in keys.get("Prefer", ())]
         stickiness = read_score(keys.get("Stickiness", ["0"])[0])
-        if max(likings, default=0) > stickiness and keys.get("Instances") != ["all"]:
+        if max(affinities, default=0) > stickiness and keys.get("Instances") != ["all"]:
             self.result.say(unit, "Failback", "yes")
 
     def _pull(self, unit: str) -> None:

@@ -55,13 +55,13 @@ def _locate(element: Element, result: Translation) -> None:
         if term is None:
             return
         terms.append((rule.get("role") or element.get("role") or "", term, read_score(rule.get("score"))))
-    wishes = [
+    preferences = [
         (_units(result, resource, role), f"{term}:{format_score(points)}") for role, term, points in terms
     ]
-    if not wishes or not all(units for units, _ in wishes):
+    if not preferences or not all(units for units, _ in preferences):
         return
-    for unit, wish in ((unit, wish) for units, wish in wishes for unit in units):
-        result.say(unit, "Prefer", wish)
+    for unit, wanted in ((unit, wanted) for units, wanted in preferences for unit in units):
+        result.say(unit, "Prefer", wanted)
     result.tick(element)
 
 
