@@ -102,7 +102,8 @@ GOLDEN: list[tuple[Command, str]] = [
     ),
     (
         Observe(node=A, applied=7, observations=(
-            Observation(unit=DB, active="active", is_stopped=True, oneshot_result=OneshotResult(revision=5, was_skipped=True)),
+            Observation(unit=DB, active="active", is_stopped=True,
+                        oneshot_result=OneshotResult(revision=5, was_skipped=True)),
         )),
         "940da1619194aa64622e73657276696365a6616374697665c39205c307",
     ),
@@ -178,7 +179,8 @@ OLDER: list[tuple[Command, str]] = [
         SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True, since=7),
         "9604a161a66f6e6c696e65a26231c307",
     ),
-    (SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True), "9504a161a66f6e6c696e65a26231c3"),
+    (SetNode(node=A, state=NodeState.ONLINE, boot="b1", has_watchdog=True),
+     "9504a161a66f6e6c696e65a26231c3"),
     (
         ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=UnitSpec(unit=DB, after=(X,), instances=None)),
                                      SpecReport(unit=WEB, spec=None)), is_complete=True),
@@ -266,7 +268,7 @@ def test_an_unknown_last_field_of_a_newer_release_is_ignored(command: Command, d
 
 def test_a_part_of_a_command_is_none() -> None:
     data = COMMANDS.encode(NewGrant(unit=DB, instance=0, node=A))
-    with pytest.raises(MalformedError, match="a GrantOrder is part of a command, not one"):
+    with pytest.raises(MalformedError, match="a NewGrant is part of a command, not one"):
         decode_command(data)
 
 

@@ -199,8 +199,9 @@ def test_so_are_instances_that_a_stop_reaches_and_the_next_start() -> None:
 def test_new_fields_of_a_row_go_last() -> None:
     """Their order is the format; the file of the first version has only the first few."""
     assert " ".join(field.name for field in fields(Row)).startswith(
-        "unit spec reports desired revision grants pin failure has_been_up setbacks homes observed found "
-        "kept held causes turns may_fail_back lacks is_paused awaited deeds done_for stopping"
+        "unit spec reports desired revision grants pin failure has_been_up fail_counts homes observed found "
+        "kept stopped_with causes start_locks may_fail_back lacks is_paused awaited oneshot_results "
+        "done_for stopping"
     )
 
 

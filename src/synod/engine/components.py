@@ -106,7 +106,8 @@ class Components:
         )
         self.pending_starts: Final = PendingStarts(view, self.barriers, self.exclusive, self.proposals, kept)
         self.stop_requests: Final = StopRequests(
-            view, self.barriers, self.start_check, self.exclusive, self.proposals, kept, self.start_requests.restarts,
+            view, self.barriers, self.start_check, self.exclusive, self.proposals, kept,
+            self.start_requests.restarts,
             self.exit_reporter, self.pending_starts, restart_deps,
         )  # fmt: skip
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
@@ -126,8 +127,10 @@ class Components:
         self.leader_tasks: Final = LeaderTasks(view, self.proposals, log.change_members)
         self.request_router: Final = self._request_router(view, log_core)
         self.ticking: Final[tuple[Ticking, ...]] = (
-            self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests, self.stop_requests,
-            self.remote_jobs, self.departure, self.reporter, self.stop_failures, self.lease, self.pending_starts,
+            self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
+            self.stop_requests,
+            self.remote_jobs, self.departure, self.reporter, self.stop_failures, self.lease,
+            self.pending_starts,
         )  # fmt: skip
 
     def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
@@ -138,7 +141,8 @@ class Components:
 
     def _request_router(self, view: NodeView, log_core: LogCore) -> RequestRouter:
         return RequestRouter(
-            view, self.proposals, self.start_check, self.start_requests, self.stop_requests, self.remote_jobs, self.departure,
+            view, self.proposals, self.start_check, self.start_requests, self.stop_requests,
+            self.remote_jobs, self.departure,
             self.fencing, self.tiebreak, lambda: log_core.quorate,
             lambda name: name in log_core.voters or name in log_core.learners,
         )  # fmt: skip

@@ -72,8 +72,9 @@ class Node:
     ) -> None:
         """Start with a log that has not stepped yet.
 
-        ``gates``, ``up_files``, ``stops``, ``saved_states``: what an earlier agent of this boot left in /run/synod.
-        ``agent`` grows with every start. The log is compacted after ``growth_bytes_min`` at the earliest.
+        ``gates``, ``up_files``, ``stops``, ``saved_states``: what an earlier agent of this boot left in
+        /run/synod. ``agent`` grows with every start. The log is compacted after ``growth_bytes_min`` at the
+        earliest.
         """
         self.view = NodeView(
             me=name,

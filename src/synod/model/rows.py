@@ -121,7 +121,8 @@ class Row:
         return replace(
             self, reports=dict(self.reports), grants=dict(self.grants), fail_counts=dict(self.fail_counts),
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
-            stopped_with=dict(self.stopped_with), lacks=dict(self.lacks), oneshot_results=dict(self.oneshot_results),
+            stopped_with=dict(self.stopped_with), lacks=dict(self.lacks),
+            oneshot_results=dict(self.oneshot_results),
             stopping=dict(self.stopping), start_locks=dict(self.start_locks),
         )  # fmt: skip
 

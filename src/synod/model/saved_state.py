@@ -51,7 +51,8 @@ def format_saved_state(saved_state: SavedState) -> str:
     ending = encode_command(saved_state.ending).hex() if saved_state.ending is not None else ""
     overruled = " ".join(f"{cause}/{revision}" for cause, revision in saved_state.overruled)
     return (
-        f"revision={saved_state.revision}\ncause={saved_state.cause or ''}\nowed={saved_state.is_owed:d}\nending={ending}\n"
+        f"revision={saved_state.revision}\ncause={saved_state.cause or ''}\n"
+        f"owed={saved_state.is_owed:d}\nending={ending}\n"
         f"begun={saved_state.begun}\nsaid={saved_state.is_said:d}\nuntil={saved_state.until}\noverruled={overruled}\n"
         f"held={saved_state.is_held:d}\n"
     )

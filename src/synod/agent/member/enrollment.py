@@ -31,7 +31,8 @@ from synod.net.keys import TlsIdentity, load_authority, save_authority_key, save
 from synod.net.tokens import hash_secret, parse_token
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
-_ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMATIC, "voter": RequestedRole.VOTER,
+_ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMATIC,
+                 "voter": RequestedRole.VOTER,
                  "satellite": RequestedRole.SATELLITE, "witness": RequestedRole.WITNESS}  # fmt: skip
 FOUNDER_NOTE: Final = (
     "Failover needs three nodes, or two and a third with --role witness, or two with fence devices for "

@@ -86,8 +86,10 @@ class StopRequests:
     """Stops of this node's units, from the hold's question to its answer."""
 
     def __init__(
-        self, view: NodeView, barriers: StopBarriers, start_check: StartCheck, exclusive: ExclusiveController, proposals: Proposals,
-        saved: SavedStates, restarts: Restarts, exit_reporter: ExitReporter, pending_starts: PendingStarts, restart_deps: RestartDependencies,
+        self, view: NodeView, barriers: StopBarriers, start_check: StartCheck,
+        exclusive: ExclusiveController, proposals: Proposals,
+        saved: SavedStates, restarts: Restarts, exit_reporter: ExitReporter, pending_starts: PendingStarts,
+        restart_deps: RestartDependencies,
     ) -> None:  # fmt: skip
         self._view = view
         self._barriers = barriers

@@ -6,8 +6,9 @@ ceases to be up for others when its barrier begins, long before it is down: ther
 
 ``synodctl start --wait``: of what runs everywhere it is over when each node has said how it went.
 
-An instance that is inactive again without a deed (``oneshot_results``) may have lacked something there, or have ended
-while no agent looked: the outcome is unknown, not a failure. The start of what requires it does fail.
+An instance that is inactive again without a deed (``oneshot_results``) may have lacked something there, or
+have ended while no agent looked: the outcome is unknown, not a failure. The start of what requires it does
+fail.
 """
 
 from typing import Final

@@ -75,7 +75,8 @@ def _format_numbers(numbers: Sequence[int]) -> str:
     return ",".join(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}" for run in runs) or "-"
 
 
-def endure(make: Callable[[int, Sequence[int] | None], FuzzRunT], play: Callable[[FuzzRunT], Played], seed: int,
+def endure(make: Callable[[int, Sequence[int] | None], FuzzRunT], play: Callable[[FuzzRunT], Played],
+           seed: int,
            tries: int = TRIES_MAX) -> Played:  # fmt: skip
     """Play the storm of a seed; if it fails, fail with as few of its deeds as break the same law.
 
