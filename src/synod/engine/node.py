@@ -213,11 +213,11 @@ class Node:
                 self._see(unit)
             case events.UnitRefreshed(refresh_id=refresh_id, unit=unit):
                 self._see(unit)
-                self.view.looked(refresh_id)
+                self.view.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit, text=text):
                 self._see(unit)
                 components.stop_failures.job_done(job, result, unit)
-                if self.view.is_own_start(job):
+                if self.view.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
                 self.view.job_done(job)
                 components.watchdog.job_done(job)
@@ -233,7 +233,7 @@ class Node:
                     self._see(seen)
                 self.view.are_units_read = True
                 components.mirrors.reread()
-                self.view.touch([*gone, *now, *self.state.rows])
+                self.view.enqueue([*gone, *now, *self.state.rows])
             case _:
                 assert_never(event)
 
@@ -278,16 +278,16 @@ class Node:
             self._log.give_way()
 
     def _see(self, unit: LocalUnit) -> None:
-        was_stopping = self.view.seen(unit.unit).job == "stop"
-        self.view.note(unit)
-        is_over = self.view.seen_stopping(unit) and was_stopping and unit.is_up
+        was_stopping = self.view.observed(unit.unit).job == "stop"
+        self.view.set_observed(unit)
+        is_over = self.view.unmark_if_stopped(unit) and was_stopping and unit.is_up
         # While its hold still waits, the job has not failed: it was cancelled.
-        if is_over and self.view.seen(hold_of(unit.unit)).active != "deactivating":
+        if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
             # Only an agent that is gone can have asked for that: nobody else hears how the job ended.
             self._components.stop_failures.resists(unit.unit)
             self._components.exclusive.per_node.resists(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
-        self.view.touch([subject_of(unit.unit)])
+        self.view.enqueue([subject_of(unit.unit)])
         self._components.barriers.unit_seen()
 
     # One round
@@ -297,7 +297,7 @@ class Node:
         if not self._log.is_idle:
             self._log.drive(self)
             return True
-        if self.view.dirty:
+        if self.view.work_queue:
             self._reconcile()
             return True
         components = self._components
@@ -315,11 +315,11 @@ class Node:
         components.leader_tasks.plan()
         self._peer_router.greet()
         self._compaction.reconcile(self.log_core.commit_index)
-        return not self._log.is_idle or bool(self.view.dirty)
+        return not self._log.is_idle or bool(self.view.work_queue)
 
     def _reconcile(self) -> None:
         self._components.watchdog.refresh()
-        touched, self.view.dirty = self.view.dirty, {}
+        touched, self.view.work_queue = self.view.work_queue, {}
         edges, components = self.state.edges, self._components
         components.start_requests.touched.update(touched)
         around = dict(touched)
@@ -333,7 +333,7 @@ class Node:
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
                 components.mirrors.reconcile(provider)
         components.pending_starts.reconcile(around)
-        if self.view.is_settled:
+        if self.view.is_current:
             for unit in touched:
                 components.exit_reporter.reconcile(
                     unit
@@ -366,16 +366,16 @@ class Node:
             command, SetDesired | Plan | Observe | Release | NoOp
         ):  # those of every start and stop
             components.reporter.compare_again()
-        self.view.touch(change.units)
+        self.view.enqueue(change.units)
         for unit in change.units:
             components.start_requests.grace.meet(unit)
         for name in change.nodes:
-            self.view.touch(components.readiness.exports_of(name))
+            self.view.enqueue(components.readiness.exports_of(name))
             row = self.state.nodes.get(name)
             if row is not None and row.state is NodeState.ONLINE:
                 components.lease.registered(name)
         if self.view.me in change.nodes:
-            self.view.touch(self.view.specs)
+            self.view.enqueue(self.view.specs)
         if isinstance(command, CloseLog) and not change.refusal:
             self._close(entry.index, entry.term)
         self.log_core.is_reluctant = self.view.is_witness
@@ -393,11 +393,11 @@ class Node:
         nothing to start any more, and goes on stopping what it has.
         """
         view, components = self.view, self._components
-        view.touch(view.state.rows)
+        view.enqueue(view.state.rows)
         view.state = decode_state(snapshot.state, known=view.state.specs)
-        view.touch(view.state.rows)
+        view.enqueue(view.state.rows)
         view.has_log = True
-        view.is_registered = view.is_registered and (view.is_stopping or view.is_leaving)
+        view.is_registered = view.is_registered and (view.is_shutting_down or view.is_leaving)
         self.log_core.is_reluctant = view.is_witness
         self._compaction.installed(snapshot)
         components.reporter.compare_again()

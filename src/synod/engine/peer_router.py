@@ -38,7 +38,7 @@ class PeerRouter:
         self._components = components
         self._log = log
         self._greeted: dict[tuple[NodeName, NodeName], None] = {}
-        """Ways by which this node has spoken (Desk.ways)."""
+        """Ways by which this node has spoken (NodeView.routes)."""
 
     def connected(self, peer: NodeName) -> None:
         """Note a new stream."""
@@ -78,7 +78,7 @@ class PeerRouter:
         is_news = len(self._greeted) != len(view.connected) or bool(view.detours)
         if not is_news or not self._components.reporter.is_complete:
             return
-        for way in view.ways:
+        for way in view.routes:
             if way not in self._greeted:
                 self._greeted[way] = None
                 self._components.readiness.greet(*way)

@@ -124,7 +124,7 @@ def _needs_watchdog(node: Node) -> bool:
     """Whether a node has anything exclusive: else a loss of quorum must not reset it."""
     view = node.view
     return bool(
-        view.is_self_fencing or any(view.is_exclusive(unit) for unit in (*node.charges, *view.awake))
+        view.is_self_fencing or any(view.is_exclusive(unit) for unit in (*node.charges, *view.live_units))
     )
 
 

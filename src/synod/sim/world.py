@@ -162,7 +162,7 @@ class World:
     def is_settled(self, name: NodeName) -> bool:
         """Whether a node's agent knows itself to be a member of today."""
         agent = self.machines[name].agent
-        return agent is not None and agent.node.view.is_settled
+        return agent is not None and agent.node.view.is_current
 
     # Commands
 

@@ -72,7 +72,7 @@ def test_nothing_is_started_on_the_word_of_a_node_that_nobody_hears() -> None:
     systemctl(world, "b", "stop", "web")
     world.network.cut(A, C)
     world.run(SEC)
-    assert not node_of(world, "b").view.is_near(A)
+    assert not node_of(world, "b").view.is_reachable(A)
     call = world.systemctl("b", "start", u("web"))
     world.run(SEC)
     assert where(world, "web") == ""

@@ -228,7 +228,7 @@ def test_a_unit_is_up_for_others_once_what_it_comes_after_is_given_up_again() ->
     world.run_until(lambda: world["a"].services.show(u("app")).active == "activating", "app starts")
     world.systemctl("c", "start", u("tables"))
     world.run(300 * MSEC)
-    node_of(world, "a").view.touch([u("app")])  # as any news of web does
+    node_of(world, "a").view.enqueue([u("app")])  # as any news of web does
     becomes(world, lambda: node_of(world, "b").readiness.is_up(u("app")), "others know that app is up")
 
 
@@ -254,7 +254,7 @@ def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> No
     agent.node.view.is_booting = True
     agent.step(UnitObserved(unit=LocalUnit(unit=u("db"), job="start")))
     synodctl(world, "a", GateRequest(unit=u("db"), job="start"))
-    world.run_until(lambda: u("db") in agent.node.view.gates, "the gate is open")
+    world.run_until(lambda: u("db") in agent.node.view.open_gates, "the gate is open")
     agent.step(UnitObserved(unit=LocalUnit(unit=u("db"), was_skipped=True)))
     becomes(world, lambda: where(world, "db") == "a", "db runs")
 

@@ -73,8 +73,8 @@ def test_who_dies_just_after_an_outage_of_the_network_is_lost_as_soon_as_ever() 
     scatter(world)
     world.run(5 * SEC)
     world.network.heal_all()
-    desks = [node_of(world, name).view for name in world.machines]
-    world.run_until(lambda: all(len(one.connected) == 2 for one in desks) and bool(world.leader()), "healed")
+    views = [node_of(world, name).view for name in world.machines]
+    world.run_until(lambda: all(len(one.connected) == 2 for one in views) and bool(world.leader()), "healed")
     leader = world.leader()
     assert leader is not None
     next(machine for machine in world.machines.values() if machine is not leader).power_cut()

@@ -326,10 +326,10 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
     barriers = StopBarriers(view, node.readiness, node.log_core)
     along = RestartDependencies(view, node.readiness, barriers, Proposals(view.me, "test", lambda *_: None))
     exports = Publisher(view, node.readiness, barriers, along)
-    view.note(LocalUnit(unit=hold_of(db)))
-    opened, starts = dict(view.gates), []
+    view.set_observed(LocalUnit(unit=hold_of(db)))
+    opened, starts = dict(view.open_gates), []
     for gates in (opened, opened, {}, opened):
-        view.gates = gates
+        view.open_gates = gates
         exports.reconcile(db)
         starts.append(sum(isinstance(effect, RunJob) for effect in view.take()))
     assert starts == [1, 0, 0, 1]

@@ -109,10 +109,10 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False, stops=stops)
     mirror_stops, view.specs = MirrorStops(view), {u("web"): BOUND_WEB}
     view.now = Usec(10 * SEC + (MSEC if "later" in cause else -MSEC))
-    view.note(replace(BOUND, active="inactive") if "bound target" in cause else BOUND)
-    view.note(replace(PROVIDER, job="stop") if "its provider" in cause else PROVIDER)
+    view.set_observed(replace(BOUND, active="inactive") if "bound target" in cause else BOUND)
+    view.set_observed(replace(PROVIDER, job="stop") if "its provider" in cause else PROVIDER)
     if "failed" in cause:
-        view.note(replace(PROVIDER, active="failed"))
+        view.set_observed(replace(PROVIDER, active="failed"))
     if cause.endswith(("of any unit", "of its provider")):
         view.stop(u("other" if "any" in cause else "db"))
     if cause.endswith(("of a mirror", "of its bound target")):
@@ -130,11 +130,11 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
     """A provider is seen to be down, and its barrier comes; the hold began to stop in between."""
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
     mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(10 * SEC)
-    view.note(BOUND)
+    view.set_observed(BOUND)
     job = mirror_stops.stop(u("db"), BOUND.unit)
     view.now = Usec(view.now + 4 * MSEC)
     if is_over:
-        view.note(replace(BOUND, active="inactive"))
+        view.set_observed(replace(BOUND, active="inactive"))
         mirror_stops.job_done(job)
     mirror_stops.stop(u("db"), second(u("db")))
     view.stop(u("web"))
@@ -146,7 +146,7 @@ def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
     mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(SEC)
     mirror_stops.job_done(mirror_stops.stop(u("db"), BOUND.unit))
-    view.note(BOUND)
+    view.set_observed(BOUND)
     view.now = Usec(10 * SEC)
     mirror_stops.stop(u("db"), BOUND.unit)
     assert StopOrigin(view, mirror_stops).is_first(

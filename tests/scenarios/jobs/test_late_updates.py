@@ -117,7 +117,7 @@ def test_a_gate_closes_over_a_start_of_which_nothing_is_known_yet() -> None:
     world.run(50 * MSEC)
     agent = world["b"].agent
     assert agent is not None
-    assert agent.node.view.seen(u("web")).is_gone
+    assert agent.node.view.observed(u("web")).is_gone
     assert GRANT + u("web") not in world["b"].run
 
 
@@ -302,8 +302,8 @@ def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> Non
     leftovers = StaleAwaits(view, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
     leftovers.start_ended(WEB.unit)
     leftovers.reconcile(DB.unit)
-    view.note(LocalUnit(unit=mirror_of(DB.unit), job="start"))
-    view.looked(1)
+    view.set_observed(LocalUnit(unit=mirror_of(DB.unit), job="start"))
+    view.refreshed(1)
     leftovers.reconcile(DB.unit)
     assert [leftovers.take(DB.unit), leftovers.take(DB.unit)] == [True, False]
 

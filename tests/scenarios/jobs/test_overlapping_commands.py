@@ -280,7 +280,7 @@ def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
     entries = len(world.log.committed)
     world.run(SEC)
     assert len(world.log.committed) == entries
-    assert u("web") in node_of(world, "c").view.gates
+    assert u("web") in node_of(world, "c").view.open_gates
 
 
 def test_a_restart_of_what_is_starting_behind_a_gate_that_has_closed_is_no_end() -> None:

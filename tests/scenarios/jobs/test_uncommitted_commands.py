@@ -183,7 +183,7 @@ def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit
     wrong = []
     for later_usec in range(0, 7 * MSEC, MSEC):
         world = cluster(on("web", "c"), seed=seed)
-        gates = node_of(world, "c").view.gates
+        gates = node_of(world, "c").view.open_gates
         systemctl(world, "c", "start", "web")
         world.run(SEC)
         world.systemctl("c", "stop", u("web"))

@@ -266,9 +266,9 @@ def test_what_counts(
 ) -> None:
     view, idle = node_of(prepared(), "a").view, LocalUnit(unit=u("tables"))
     actions = OneshotResults(view)
-    view.local[idle.unit] = replace(idle, job="start")
+    view.observed_units[idle.unit] = replace(idle, job="start")
     actions.reconcile(idle.unit, is_heeded=True)
-    view.local[idle.unit] = replace(idle, **end)  # type: ignore[arg-type]
+    view.observed_units[idle.unit] = replace(idle, **end)  # type: ignore[arg-type]
     if result:
         actions.job_done(idle.unit, result)
     actions.reconcile(idle.unit, is_heeded=is_heeded)

@@ -86,18 +86,18 @@ def exports_before_the_unit_is_up(patch: Patch) -> None:
     look = Publisher.reconcile
 
     def too_early(self: Publisher, unit: UnitName) -> None:
-        seen, hold = self._view.seen(unit), self._view.seen(hold_of(unit))
+        seen, hold = self._view.observed(unit), self._view.observed(hold_of(unit))
         if seen.active == "activating":
-            self._view.local[unit] = LocalUnit(unit=unit, active="active", is_populated=True)
-            self._view.local[hold.unit] = LocalUnit(unit=hold.unit, active="active")
+            self._view.observed_units[unit] = LocalUnit(unit=unit, active="active", is_populated=True)
+            self._view.observed_units[hold.unit] = LocalUnit(unit=hold.unit, active="active")
         look(self, unit)
-        self._view.local[unit], self._view.local[hold.unit] = seen, hold
+        self._view.observed_units[unit], self._view.observed_units[hold.unit] = seen, hold
 
     patch.setattr(Publisher, "reconcile", too_early)
 
 
 def judges_before_it_knows(patch: Patch) -> None:
-    patch.setattr(NodeView, "may_judge", True)
+    patch.setattr(NodeView, "can_classify_stops", True)
 
 
 def releases_before_the_cgroup_is_empty(patch: Patch) -> None:
@@ -131,14 +131,14 @@ def forgets_that_a_grant_exists(patch: Patch) -> None:
 
 
 def acts_on_the_replay(patch: Patch) -> None:
-    def is_settled(self: NodeView) -> bool:
+    def is_current(self: NodeView) -> bool:
         row = self.state.nodes.get(self.me)
         return row is not None and row.state in (NodeState.ONLINE, NodeState.LEAVING)
 
     def grant(self: NodeView, unit: UnitName) -> Grant | None:
         return self.row(unit).grant_on(self.me)
 
-    patch.setattr(NodeView, "is_settled", property(is_settled))
+    patch.setattr(NodeView, "is_current", property(is_current))
     patch.setattr(NodeView, "grant", grant)
 
 

@@ -77,10 +77,10 @@ class Departure:
 
     def shutdown_begun(self) -> None:
         """Note that the machine is about to go down."""
-        if self._view.is_stopping:
+        if self._view.is_shutting_down:
             return
-        self._view.is_stopping = True
-        self._view.touch(self._view.specs)
+        self._view.is_shutting_down = True
+        self._view.enqueue(self._view.specs)
         if self._view.is_member:
             self._hand_over()
             # However late it is accepted: while the log calls this node online, it is given units.
@@ -88,10 +88,10 @@ class Departure:
 
     def unmanage(self, client: int) -> None:
         """Say that the agent stops, while its units run on or after they were stopped."""
-        if not self._view.is_settled:
+        if not self._view.is_current:
             self._reply(client, ExitStatus.SUCCESS, "")
             return
-        if self._view.is_stopping:
+        if self._view.is_shutting_down:
             self._parting[client] = Usec(self._view.now + QUORUM_USEC)
             return
         self._hand_over()
@@ -111,7 +111,7 @@ class Departure:
         if is_forced:
             self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
             self._is_forced = self._view.is_leaving = True
-            self._view.touch(self._view.specs)
+            self._view.enqueue(self._view.specs)
             return
         if not self._view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
@@ -119,12 +119,12 @@ class Departure:
         self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
         if not self._view.is_leaving:
             self._view.is_leaving = True
-            self._view.touch(self._view.specs)
+            self._view.enqueue(self._view.specs)
             self._say(NodeState.LEAVING, lambda _: None, timeout_usec=LEAVE_USEC)
 
     def reconcile(self) -> None:
         """Go on where the units are down."""
-        if self._draining and self._view.is_known_to_go and not self._is_needed():
+        if self._draining and self._view.is_departure_committed and not self._is_needed():
             for client in self._draining:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._draining.clear()
@@ -132,7 +132,7 @@ class Departure:
             for client in self._parting:
                 self._reply(client, ExitStatus.SUCCESS, "")
             self._parting.clear()
-        if self._quitting and not self._view.is_burning:
+        if self._quitting and not self._view.is_watchdog_armed:
             self._quit()
         if self._is_forced:
             self._look_forced()
@@ -140,7 +140,7 @@ class Departure:
             self._look_leaving()
 
     def _look_leaving(self) -> None:
-        is_done = self._view.is_known_to_go and not self._holds_grants()
+        is_done = self._view.is_departure_committed and not self._holds_grants()
         if self._leaving and is_done and not self._is_said:
             if self._is_last():
                 self._is_said = self._has_left = True
@@ -160,10 +160,10 @@ class Departure:
         if not view.are_units_read:
             return
         for unit, spec in view.specs.items():
-            seen = view.seen(unit)
+            seen = view.observed(unit)
             if spec.is_exclusive and not seen.is_down and seen.active != "deactivating" and not seen.job:
                 view.stop(unit)
-        if not self._is_holding() and not view.is_burning:
+        if not self._is_holding() and not view.is_watchdog_armed:
             self._is_forced = False
             self._end_leave(ExitStatus.SUCCESS, "")
             view.put(Left())
@@ -213,7 +213,7 @@ class Departure:
             if until <= self._view.now:
                 del self._quitting[client]
                 text = "the log did not accept it and units run on: the fuse will reset this machine"
-                self._reply(client, ExitStatus.SUCCESS, text if self._view.is_burning else "")
+                self._reply(client, ExitStatus.SUCCESS, text if self._view.is_watchdog_armed else "")
         self._tick_leaving()
 
     def _tick_leaving(self) -> None:
@@ -229,7 +229,7 @@ class Departure:
     def _stay(self) -> None:
         """Take ``leave`` back."""
         self._view.is_leaving = False
-        self._view.touch(self._view.specs)
+        self._view.enqueue(self._view.specs)
         self._say(NodeState.ONLINE, lambda _: None, timeout_usec=FOR_EVER)
 
     def _explain_delay(self) -> str:
@@ -247,7 +247,7 @@ class Departure:
         view = self._view
         free = (view.row(unit) for unit in view.specs if not view.is_exclusive(unit))
         alive = (row.unit for row in free if view.me in row.observed and not row.has_ended_on(view.me))
-        return any(not seen.is_up or seen.job == "stop" for seen in map(view.seen, alive))
+        return any(not seen.is_up or seen.job == "stop" for seen in map(view.observed, alive))
 
     def _say(
         self, state: NodeState, settled: Callable[[Change | None], None], *, timeout_usec: Usec = QUORUM_USEC

@@ -45,13 +45,13 @@ EPOCH_NONE: Final = Epoch(0)
 class Claims:
     """What the log does not know of this node's instances; the first two: of those with rivals."""
 
-    due: dict[UnitName, None] = field(default_factory=dict)
+    pending: dict[UnitName, None] = field(default_factory=dict)
     """Starts that wait for nothing else."""
-    waived: dict[UnitName, None] = field(default_factory=dict)
+    releasing: dict[UnitName, None] = field(default_factory=dict)
     """Ends that were reported, with no answer so far."""
-    overruled: dict[UnitName, list[tuple[UnitName, int]]] = field(default_factory=dict)
+    overridden: dict[UnitName, list[tuple[UnitName, int]]] = field(default_factory=dict)
     """Those that somebody has started while the log held them, with the items of Row.held then."""
-    obeyed: dict[UnitName, None] = field(default_factory=dict)
+    requested_stops: dict[UnitName, None] = field(default_factory=dict)
     """Those that go down for the log's own word, until their stop job has ended."""
 
 
@@ -72,15 +72,15 @@ class NodeView:
         self.boot = boot
         """This node's incarnation; a node that was fenced becomes a new one."""
         self.agent: Final = agent
-        self.state, self.local = ClusterState(), dict[UnitName, LocalUnit]()
-        self.awake, self.ending = dict[UnitName, None](), dict[UnitName, None]()
+        self.state, self.observed_units = ClusterState(), dict[UnitName, LocalUnit]()
+        self.live_units, self.stopping_units = dict[UnitName, None](), dict[UnitName, None]()
         """Those of them of which something runs, and those that have a stop job."""
         self.specs: dict[UnitName, UnitSpec] = {}
         """This node's own annotations, adopted or not."""
         self.connected: dict[NodeName, None] = {}
         self.detours: dict[NodeName, dict[NodeName, None]] = {}
         """Nodes to which there is no stream, with the peers that have one to them."""
-        self.is_booting, self.is_stopping = is_booting, False
+        self.is_booting, self.is_shutting_down = is_booting, False
         self.is_registered = False
         """Whether the log has this agent's own entry: from then on the state is not a replay of the past."""
         self.are_units_read = False
@@ -91,11 +91,11 @@ class NodeView:
         """Whether gates of exclusive units may open: the lease is fresh, its fuse burns."""
         self.is_cut_off = self.must_yield = False
         """Whether the lease is running out, and whether exclusive units have to stop: the fuse as well."""
-        self.is_guarded = True
+        self.is_protected = True
         """Whether no exclusive unit runs here, or the fuse burns: only then may one be promised."""
-        self.is_promising = False
+        self.is_announcing_watchdog = False
         """Whether the word that this node has a fuse is on its way into the log."""
-        self.is_burning = False
+        self.is_watchdog_armed = False
         """Whether the fuse burns, or is being lit: without renewals this machine is reset."""
         self.is_self_fencing = False
         """Whether this machine is to be reset by its fuse, for something that only a reset ends."""
@@ -104,37 +104,37 @@ class NodeView:
         """Units that ran on after a stop job lately: another one waits for a while."""
         self.is_leaving = False
         """``synodctl leave`` was said: nothing is started here any more."""
-        self.now, self.dirty = Usec(0), dict[UnitName, None]()
-        self.gates: dict[UnitName, Epoch] = {}
+        self.now, self.work_queue = Usec(0), dict[UnitName, None]()
+        self.open_gates: dict[UnitName, Epoch] = {}
         """Units whose gate is open, under which grant."""
-        self.passed: dict[UnitName, None] = {}
+        self.past_gate: dict[UnitName, None] = {}
         """Units whose start has passed its gate and has yet to begin."""
-        self._doubts: dict[UnitName, int] = {}
+        self._stale: dict[UnitName, int] = {}
         """Units whose gate was closed, or that were in doubt, with the look that is awaited."""
-        self._tray: list[Effect] = []
+        self._outbox: list[Effect] = []
         self._notices: dict[NodeName, int] = {}
         """Where on the tray the mere news of a commit lies, for each peer."""
-        self._looks = self._jobs = 0
-        self._starts, self._unasked, self._stops = (dict[int, UnitName]() for _ in range(3))
-        self._marked: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
+        self._refreshes = self._jobs = 0
+        self._starts, self._automatic, self._stops = (dict[int, UnitName]() for _ in range(3))
+        self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
         """Units whose stop is the cluster's own doing, and nobody's wish; since when, the oldest first."""
 
     # Effects
 
     def put(self, effect: Effect) -> None:
         """Add an effect of this step."""
-        self._tray.append(effect)
+        self._outbox.append(effect)
 
     def replicate(self, peer: NodeName, message: AppendEntries, *, is_notice: bool) -> None:
         """Send entries; they take the place of the mere news of a commit, which they carry as well."""
-        place = self._notices.pop(peer, len(self._tray))
-        self._tray[place : place + 1] = [Send(peer=peer, message=message)]
+        place = self._notices.pop(peer, len(self._outbox))
+        self._outbox[place : place + 1] = [Send(peer=peer, message=message)]
         if is_notice:
             self._notices[peer] = place
 
     def take(self) -> tuple[Effect, ...]:
         """Empty the tray."""
-        effects, self._tray, self._notices = tuple(self._tray), [], {}
+        effects, self._outbox, self._notices = tuple(self._outbox), [], {}
         return effects
 
     def run(self, verb: str, unit: UnitName, *, is_ordered: bool = False) -> int:
@@ -143,16 +143,16 @@ class NodeView:
         if verb != "stop":
             self._starts[self._jobs] = unit
         if verb != "stop" and not is_ordered:
-            self._unasked[self._jobs] = unit
+            self._automatic[self._jobs] = unit
         self.put(RunJob(job=self._jobs, verb=verb, unit=unit))
         return self._jobs
 
     def stop(self, unit: UnitName) -> int:
         """Ask for a stop job of an annotated unit that is nobody's wish, and return its number."""
-        if unit not in self._marked:
-            self._marked[unit] = self.now
+        if unit not in self._stop_marks:
+            self._stop_marks[unit] = self.now
             self.put(MarkStop(unit=unit))
-            self.touch([unit])
+            self.enqueue([unit])
         job = self.run("stop", unit)
         self._stops[job] = unit
         return job
@@ -160,37 +160,37 @@ class NodeView:
     def job_done(self, job: int) -> None:
         """Note that a job ended."""
         self._starts.pop(job, None)
-        self._unasked.pop(job, None)
+        self._automatic.pop(job, None)
         unit = self._stops.pop(job, None)
         if unit is not None:
-            self.seen_stopping(self.seen(unit))
+            self.unmark_if_stopped(self.observed(unit))
 
-    def is_own_start(self, job: int) -> bool:
+    def is_automatic_start(self, job: int) -> bool:
         """Whether a job that has not ended may start a unit, and is nobody's command."""
-        return job in self._unasked
+        return job in self._automatic
 
     def is_stop(self, job: int) -> bool:
         """Whether a job that has not ended is a stop of an annotated unit."""
         return job in self._stops
 
-    def seen_stopping(self, unit: LocalUnit) -> bool:
+    def unmark_if_stopped(self, unit: LocalUnit) -> bool:
         """Return whether the last stop job that this node's agents asked for has just ended."""
         name = unit.unit
         is_over = not unit.is_unclear and unit.job != "stop"
-        if not is_over or name not in self._marked or name in self._stops.values():
+        if not is_over or name not in self._stop_marks or name in self._stops.values():
             return False
-        del self._marked[name]
+        del self._stop_marks[name]
         self.put(UnmarkStop(unit=name))
         return True
 
     def is_own_stop(self, unit: UnitName) -> bool:
         """Whether a unit's stop job is this node's own, or that of its agent before this one."""
-        return unit in self._marked
+        return unit in self._stop_marks
 
     @property
     def stopping_since(self) -> Usec | None:
         """When the oldest of those was asked for; 0 for one of an earlier agent, None without any."""
-        return next(iter(self._marked.values()), None)
+        return next(iter(self._stop_marks.values()), None)
 
     def report(self, message_id: MessageId, priority: int, text: str, unit: UnitName | None = None) -> None:
         """Write a journal record."""
@@ -204,9 +204,9 @@ class NodeView:
             self.put(Send(peer=peer, message=message))
             return
         for helper in sorted(self.connected):
-            self.send_by(helper, peer, message)
+            self.send_via(helper, peer, message)
 
-    def send_by(self, helper: NodeName, peer: NodeName, message: Passable) -> None:
+    def send_via(self, helper: NodeName, peer: NodeName, message: Passable) -> None:
         """Send by one of the ``ways``."""
         is_direct = helper == peer
         self.put(
@@ -219,85 +219,85 @@ class NodeView:
     # Facts
 
     @property
-    def ways(self) -> list[tuple[NodeName, NodeName]]:
+    def routes(self) -> list[tuple[NodeName, NodeName]]:
         """List who passes a message on, and to whom; a peer with a stream takes its own."""
         detours = [(helper, node) for node, helpers in self.detours.items() for helper in helpers]
         return [*((peer, peer) for peer in self.connected), *detours]
 
-    def is_near(self, node: NodeName) -> bool:
+    def is_reachable(self, node: NodeName) -> bool:
         """Whether a node can be reached, by whichever way."""
         return node == self.me or node in self.connected or node in self.detours
 
-    def close(self, unit: UnitName) -> None:
+    def close_gate(self, unit: UnitName) -> None:
         """Close the gate of a unit.
 
         A start that has passed it shows in whatever is read of the unit from now on: PID 1 looks at the
         conditions and changes the state at once.
         """
         self.put(RemoveGrant(unit=unit))
-        self.doubt(unit)
+        self.invalidate(unit)
 
-    def doubt(self, unit: UnitName) -> None:
+    def invalidate(self, unit: UnitName) -> None:
         """Have a unit read anew: what is known of it may be older than this step."""
-        self._looks += 1
-        self._doubts[unit] = self._looks
-        self.put(RefreshUnit(refresh_id=self._looks, unit=unit))
+        self._refreshes += 1
+        self._stale[unit] = self._refreshes
+        self.put(RefreshUnit(refresh_id=self._refreshes, unit=unit))
 
-    def note(self, unit: LocalUnit) -> None:
+    def set_observed(self, unit: LocalUnit) -> None:
         """Take what PID 1 says of a unit."""
-        self.local[unit.unit] = unit
+        self.observed_units[unit.unit] = unit
         if unit.is_still:
-            self.awake.pop(unit.unit, None)
+            self.live_units.pop(unit.unit, None)
         else:
-            self.awake[unit.unit] = None
+            self.live_units[unit.unit] = None
         if unit.job == "stop":
-            self.ending[unit.unit] = None
+            self.stopping_units[unit.unit] = None
         else:
-            self.ending.pop(unit.unit, None)
+            self.stopping_units.pop(unit.unit, None)
 
-    def looked(self, refresh_id: int) -> None:
+    def refreshed(self, refresh_id: int) -> None:
         """Note that a unit was read since it came into doubt, unless it has come into doubt again."""
-        for unit in [unit for unit, number in self._doubts.items() if number == refresh_id]:
-            del self._doubts[unit]
-            self.touch([unit])
+        for unit in [unit for unit, number in self._stale.items() if number == refresh_id]:
+            del self._stale[unit]
+            self.enqueue([unit])
 
-    def is_in_doubt(self, unit: UnitName) -> bool:
+    def is_stale(self, unit: UnitName) -> bool:
         """Whether a start may have passed the gate, or a new one be there, that has not shown yet."""
-        return unit in self._doubts
+        return unit in self._stale
 
     @property
-    def has_suspects(self) -> bool:
+    def may_run_exclusive(self) -> bool:
         """Whether something may run of an exclusive unit that is annotated here; asked in every step."""
-        return self._has_exclusive(self.awake) or self._has_exclusive(self._doubts)
+        return self._has_exclusive(self.live_units) or self._has_exclusive(self._stale)
 
     def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
         return any(unit in self.specs and self.is_exclusive(unit) for unit in units)
 
     @property
-    def has_doubts(self) -> bool:
+    def has_stale(self) -> bool:
         """Whether any unit is in doubt."""
-        return bool(self._doubts)
+        return bool(self._stale)
 
     def may_be_starting(self, unit: UnitName) -> bool:
         """Whether a unit that is seen to be down may be on its way up."""
-        return unit in self.gates or self.is_in_doubt(unit) or self.is_being_started(unit)
+        return unit in self.open_gates or self.is_stale(unit) or self.is_being_started(unit)
 
     def is_being_started(self, unit: UnitName) -> bool:
         """Whether this node has asked for a start of the unit that has not ended."""
         return unit in self._starts.values()
 
-    def is_started_unasked(self, unit: UnitName) -> bool:
+    def is_started_automatically(self, unit: UnitName) -> bool:
         """Whether such a start is nobody's command, so that it pulls nothing in."""
-        return unit in self._unasked.values()
+        return unit in self._automatic.values()
 
     def is_being_stopped(self, unit: UnitName) -> bool:
         """Whether this node has asked for a stop of the unit that has not ended."""
         return unit in self._stops.values()
 
-    def touch(self, units: Iterable[UnitName]) -> None:
+    def enqueue(self, units: Iterable[UnitName]) -> None:
         """Note units that have to be looked at before this step ends."""
         for unit in units:
-            self.dirty[unit] = None
+            self.work_queue[unit] = None
 
     @property
     def is_member(self) -> bool:
@@ -311,7 +311,7 @@ class NodeView:
         return row is not None and row.role is RequestedRole.WITNESS
 
     @property
-    def is_settled(self) -> bool:
+    def is_current(self) -> bool:
         """Whether the state is of today and knows this incarnation, so that this node's grants count."""
         row = self.state.nodes.get(self.me)
         return (
@@ -332,18 +332,18 @@ class NodeView:
         return False
 
     @property
-    def is_known_to_go(self) -> bool:
+    def is_departure_committed(self) -> bool:
         """Whether the log knows that this node is about to go, so that it gives it nothing any more."""
         row = self.state.nodes.get(self.me)
         return row is None or row.state is NodeState.LEAVING
 
     @property
-    def may_judge(self) -> bool:
+    def can_classify_stops(self) -> bool:
         """Whether a stop can be told from a wish now, and its dependents are known.
 
         A node without a log has no cluster to know.
         """
-        return not self.has_log or (self.is_settled and self.are_units_read)
+        return not self.has_log or (self.is_current and self.are_units_read)
 
     def row(self, unit: UnitName) -> Row:
         """Return the unit's row, or an empty one."""
@@ -353,11 +353,11 @@ class NodeView:
         """Return the annotation that counts: the adopted one, else this node's own."""
         return self.row(unit).spec or self.specs.get(unit)
 
-    def holder(self, unit: UnitName) -> UnitName | None:
+    def stopped_with(self, unit: UnitName) -> UnitName | None:
         """Name a unit with which one went down, unless somebody has started this node's instance since."""
-        return holder(self.state.rows, unit, self.claims.overruled.get(unit, ()))
+        return holder(self.state.rows, unit, self.claims.overridden.get(unit, ()))
 
-    def yields(self, unit: UnitName) -> bool:
+    def must_stop_for_lease(self, unit: UnitName) -> bool:
         """Whether a unit has to stop for want of the quorum: others may take it over, or it says so."""
         if self.must_yield or not self.is_cut_off:
             return self.must_yield
@@ -371,17 +371,17 @@ class NodeView:
 
     def grant(self, unit: UnitName) -> Grant | None:
         """Return this node's grant of its present incarnation."""
-        return self.row(unit).grant_on(self.me) if self.is_settled else None
+        return self.row(unit).grant_on(self.me) if self.is_current else None
 
-    def seen(self, unit: UnitName) -> LocalUnit:
+    def observed(self, unit: UnitName) -> LocalUnit:
         """Return the unit as PID 1 last reported it."""
-        return self.local.get(unit) or LocalUnit(unit=unit)
+        return self.observed_units.get(unit) or LocalUnit(unit=unit)
 
-    def is_told(self, unit: UnitName) -> bool:
+    def is_spec_committed(self, unit: UnitName) -> bool:
         """Whether the log has this node's annotation of a unit, which may allow fewer copies than before."""
         own, text = self.specs.get(unit), self.row(unit).reports.get(self.me, "")
         return own is None or self.state.specs.is_same(text, own)
 
     def is_without_hold(self, unit: UnitName) -> bool:
         """Whether a unit has come up when its gate was closed already: its hold waits for the gate."""
-        return self.seen(unit).is_up and self.seen(hold_of(unit)).is_down
+        return self.observed(unit).is_up and self.observed(hold_of(unit)).is_down

@@ -137,6 +137,6 @@ def _may_be_stuck(view: NodeView, row: Row) -> bool:
 
 def is_on_its_way_down(view: NodeView, unit: UnitName, asked_at: Usec) -> bool:
     """Whether a unit of this node is stopping, or about to."""
-    seen = view.seen(unit)
-    is_due = view.is_stopping and view.now < asked_at + JOB_USEC
+    seen = view.observed(unit)
+    is_due = view.is_shutting_down and view.now < asked_at + JOB_USEC
     return not seen.is_still and (seen.job in DOWN_JOBS or view.is_being_stopped(unit) or is_due)

@@ -35,7 +35,7 @@ class MirrorStops:
     def stop(self, provider: UnitName, target: UnitName) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
         view = self._view
-        is_again = target in self._begun and (self._is_stopping(target) or view.seen(target).is_down)
+        is_again = target in self._begun and (self._is_stopping(target) or view.observed(target).is_down)
         self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), view.now)
         job = view.run("stop", target)
         self._jobs[job] = (provider, target)
@@ -61,7 +61,7 @@ class MirrorStops:
     def is_shut_out(self, unit: UnitName) -> bool:
         """Whether a unit is down, or waits at its closed gate."""
         view = self._view
-        return view.seen(unit).is_still and not view.may_be_starting(unit) and unit not in view.passed
+        return view.observed(unit).is_still and not view.may_be_starting(unit) and unit not in view.past_gate
 
     def would_cancel(self, provider: UnitName, units: Iterable[UnitName]) -> bool:
         """Whether the start of one of these would end with the provider's targets, though its gate holds it.
@@ -78,7 +78,7 @@ class MirrorStops:
         if unit not in self.unseen:
             return None
         is_stopping = self._view.is_own_stop(unit)
-        if is_stopping and self._view.seen(unit).is_down:
+        if is_stopping and self._view.observed(unit).is_down:
             return None
         provider = self.unseen.pop(unit)
         return provider if is_stopping else None

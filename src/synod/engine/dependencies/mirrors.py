@@ -55,7 +55,7 @@ class Mirrors:
 
     def reconcile(self, provider: UnitName) -> None:
         """Bring the mirrors of one provider in line, once it is known who needs them here."""
-        is_known = self._view.is_settled and self._view.are_units_read and self._publisher.is_known(provider)
+        is_known = self._view.is_current and self._view.are_units_read and self._publisher.is_known(provider)
         if not is_known or provider in self._busy:
             return
         users = self._users(provider)
@@ -65,7 +65,7 @@ class Mirrors:
         mirrored = [name for name in users if self._has_mirror(name, provider)]
         is_used = bool(mirrored or provider in self.awaited)
         self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
-        mirror, bound = self._view.seen(mirror_of(provider)), self._view.seen(bound_of(provider))
+        mirror, bound = self._view.observed(mirror_of(provider)), self._view.observed(bound_of(provider))
         if is_up or is_behind:
             self._fallen.pop(provider, None)
         if is_up:
@@ -107,7 +107,7 @@ class Mirrors:
 
         So what is bound goes down late, when the provider came back while no agent here could hear of it.
         """
-        bound = self._view.seen(bound_of(provider))
+        bound = self._view.observed(bound_of(provider))
         known = self._saved.of(bound.unit).revision
         if bound.is_gone:
             self._saved.leave(bound.unit, BLANK)
@@ -120,12 +120,14 @@ class Mirrors:
 
     def _bring_up(self, provider: UnitName, users: list[UnitName]) -> None:
         view = self._view
-        if view.is_stopping:
+        if view.is_shutting_down:
             return  # PID 1 refuses every start, as often as it is asked
         # A unit that is still to be started brings the target along.
-        if view.seen(mirror_of(provider)).is_gone and not all(view.seen(name).is_gone for name in users):
+        if view.observed(mirror_of(provider)).is_gone and not all(
+            view.observed(name).is_gone for name in users
+        ):
             self._run("start", provider, mirror_of(provider))
-        if view.seen(bound_of(provider)).is_gone and any(self._binds(name, provider) for name in users):
+        if view.observed(bound_of(provider)).is_gone and any(self._binds(name, provider) for name in users):
             self._run("start", provider, bound_of(provider))
 
     def stopping(self, provider: UnitName) -> None:
@@ -134,7 +136,7 @@ class Mirrors:
         With dependents here the barrier does it, in order.
         """
         if not any(self._is_alive(name) for name in self._users(provider)) and not self._is_barred(provider):
-            mirror = self._view.seen(mirror_of(provider))
+            mirror = self._view.observed(mirror_of(provider))
             if mirror.active == "active" and provider not in self._busy:
                 self._run("stop", provider, mirror.unit)
 
@@ -143,7 +145,7 @@ class Mirrors:
         if since + LINGER_USEC <= self._view.now and not self._is_barred(provider):
             del self._idle_since[provider]
             self._run("stop", provider, mirror_of(provider))
-            if not self._view.seen(bound_of(provider)).is_gone:
+            if not self._view.observed(bound_of(provider)).is_gone:
                 self._run("stop", provider, bound_of(provider))
 
     def _unbind(self, provider: UnitName, users: list[UnitName], *, is_behind: bool) -> None:
@@ -162,9 +164,11 @@ class Mirrors:
         exposed = [name for name in bound if not mirror_stops.is_shut_out(name)]
         if is_kept and not exposed:
             self._saved.leave(bound_of(provider), BLANK)
-            self._view.touch([provider] if is_behind else [])
+            self._view.enqueue([provider] if is_behind else [])
         elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
-            for seen in map(self._view.seen, exposed):  # this is done at every look: each is stopped once
+            for seen in map(
+                self._view.observed, exposed
+            ):  # this is done at every look: each is stopped once
                 if not (seen.is_down or seen.is_unclear or self._view.is_being_stopped(seen.unit)):
                     self._take_along(seen.unit, provider)
         else:
@@ -181,7 +185,7 @@ class Mirrors:
     def _take_along(self, unit: UnitName, provider: UnitName) -> None:
         """Stop a unit until the provider is back; at an open gate an instance may have started unseen."""
         view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
-        if not view.seen(unit).is_gone:
+        if not view.observed(unit).is_gone:
             self._barriers.paused[unit] = provider
             view.stop(unit)
         elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_shut_out(unit):
@@ -194,9 +198,9 @@ class Mirrors:
         for name in users:
             if self._barriers.paused.get(name) != provider or not self._binds(name, provider):
                 continue
-            if view.seen(name).is_down and provider not in view.specs[name].binds_to:
+            if view.observed(name).is_down and provider not in view.specs[name].binds_to:
                 fallen[name] = None
-            is_left = view.seen(name).is_up and name not in fallen
+            is_left = view.observed(name).is_up and name not in fallen
             if is_left and name not in view.stop_failed and not view.is_being_stopped(name):
                 view.stop(name)
 
@@ -206,7 +210,7 @@ class Mirrors:
             spec = self._view.spec(name)
             if spec is None or provider not in spec.binds_to:
                 continue
-            is_short = self._view.seen(name).is_up and not self._readiness.serves(provider, spec)
+            is_short = self._view.observed(name).is_up and not self._readiness.serves(provider, spec)
             if is_short and name not in self._view.stop_failed:
                 self._barriers.paused[name] = provider
                 self._view.stop(name)
@@ -222,7 +226,7 @@ class Mirrors:
 
     def _is_alive(self, unit: UnitName) -> bool:
         """Whether a unit runs here, is about to, or has the right to."""
-        return not self._view.seen(unit).is_gone or self._view.grant(unit) is not None
+        return not self._view.observed(unit).is_gone or self._view.grant(unit) is not None
 
     def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a mirror is started for a unit; one that is up stays for any, whose file may be older."""
@@ -264,7 +268,7 @@ class Mirrors:
         provider = self._jobs.pop(job, None)
         if provider is not None and provider not in self._jobs.values():
             del self._busy[provider]
-            self._view.touch([provider])
+            self._view.enqueue([provider])
 
     def tick(self) -> None:
         """Stop what has lingered long enough."""
@@ -276,4 +280,4 @@ class Mirrors:
 
     def reread(self) -> None:
         """Look at every provider with an up file: this node's annotations changed."""
-        self._view.touch(self._files)
+        self._view.enqueue(self._files)

@@ -30,19 +30,24 @@ class Publisher:
 
     def reconcile(self, unit: UnitName) -> None:
         """Bring what the others know of one unit in line with what it does."""
-        view, seen, hold = self._view, self._view.seen(unit), self._view.seen(hold_of(unit))
+        view, seen, hold = self._view, self._view.observed(unit), self._view.observed(hold_of(unit))
         if not view.are_units_read:
             return  # until then the word of the agent before this one counts
         spec = view.spec(unit)
         grant = view.grant(unit)
-        is_ours = view.is_settled and spec is not None and (grant is not None or not spec.is_exclusive)
+        is_ours = view.is_current and spec is not None and (grant is not None or not spec.is_exclusive)
         is_held = hold.is_up  # also while it passes a reload on
         is_bare = seen.is_up and hold.active in DOWN_STATES and not hold.job
         if is_ours and is_bare:
             is_coming = view.is_being_started(unit)  # and the hold with it
-            if unit not in self._holds and unit in view.gates and not is_coming and not view.is_stopping:
+            if (
+                unit not in self._holds
+                and unit in view.open_gates
+                and not is_coming
+                and not view.is_shutting_down
+            ):
                 self._holds[unit] = view.run("start", hold_of(unit))
-        if is_held or not seen.is_up or unit not in view.gates:
+        if is_held or not seen.is_up or unit not in view.open_gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
         # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
         is_over = is_bare and not seen.job and self._barriers.is_for_a_restart(unit)
@@ -52,10 +57,10 @@ class Publisher:
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
         is_told = self._readiness.exported(unit) and unit in self._judged
         is_going = is_going or (self._is_about_to_stop(unit) and not is_told)
-        if view.is_settled and unit not in self._judged:
+        if view.is_current and unit not in self._judged:
             self._judged[unit] = None
             if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
-                view.touch([unit])  # its mirrors have waited for that
+                view.enqueue([unit])  # its mirrors have waited for that
         is_up = is_ours and is_held and seen.is_up and not is_going
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):

@@ -35,8 +35,8 @@ class Rechecks:
         """Note whether a unit waits here for one in order with it, or the hold of one that is up does."""
         view = self._view
         is_here = unit in view.specs and (view.grant(unit) is not None or not view.is_exclusive(unit))
-        is_shut = view.seen(unit).is_down or view.is_without_hold(unit)
-        is_meant = is_here and is_shut and (view.row(unit).is_due or view.seen(unit).is_called)
+        is_shut = view.observed(unit).is_down or view.is_without_hold(unit)
+        is_meant = is_here and is_shut and (view.row(unit).is_due or view.observed(unit).is_called)
         pending = self._awaited(unit) if is_meant else None
         if pending is None:
             self._waiting.pop(unit, None)
@@ -51,4 +51,4 @@ class Rechecks:
     def tick(self) -> None:
         """Look at all that wait."""
         self._again_at = Usec(self._view.now + AGAIN_USEC)
-        self._view.touch(self._waiting)
+        self._view.enqueue(self._waiting)

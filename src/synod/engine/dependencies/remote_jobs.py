@@ -147,7 +147,7 @@ class RemoteJobs:
                 agent, row = self._readiness.agent_of(node), view.state.nodes.get(node)
                 if node not in view.connected and agent is not None:
                     given.cut_off.setdefault(node, agent)
-                is_gone = not view.is_near(node) and (row is None or row.state in _GONE)
+                is_gone = not view.is_reachable(node) and (row is None or row.state in _GONE)
                 if is_gone or given.cut_off.get(node, agent) != agent:
                     del given.missing[node]
                     given.silent.append(node)

@@ -76,7 +76,7 @@ class RestartDependencies:
         """Say the wishes of those whose barriers are over, unless a stop has taken their place."""
         for unit in [unit for unit in self._restarts if not self._barriers.is_awaited(unit)]:
             restart = self._restarts.pop(unit)
-            if self._view.seen(unit).job not in ("", "stop"):
+            if self._view.observed(unit).job not in ("", "stop"):
                 for name in self._lacking(unit, restart):
                     self._set_desired(name, restart.entry)
 
@@ -99,7 +99,7 @@ class RestartDependencies:
             return False
         if row.desired is Desired.STOPPED:
             return provider not in user.needed
-        return not (row.spec.is_exclusive and row.is_wanted) or self._view.holder(provider) is not None
+        return not (row.spec.is_exclusive and row.is_wanted) or self._view.stopped_with(provider) is not None
 
     def _set_desired(self, unit: UnitName, entry: int) -> None:
         """Want a unit, unless that would undo a stop that is later than the restart."""

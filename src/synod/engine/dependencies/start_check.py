@@ -116,9 +116,9 @@ class StartCheck:
         For a unit that runs, its Restart= included, an old word of a provider is good enough.
         """
         spec = self._view.spec(unit)
-        if spec is None or self._view.is_leaving or self._view.is_stopping or unit in self.unprepared:
+        if spec is None or self._view.is_leaving or self._view.is_shutting_down or unit in self.unprepared:
             return False
-        if spec.is_exclusive and self._view.yields(unit):
+        if spec.is_exclusive and self._view.must_stop_for_lease(unit):
             return False
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
@@ -155,7 +155,9 @@ class StartCheck:
         for index in (edges.after_any, edges.stopped_with, edges.conflicts, edges.serialized):
             found |= dict.fromkeys(index.get(unit, ()))
         if self._view.row(unit).desired is Desired.STOPPED:
-            found |= {name: None for name in edges.after.get(unit, ()) if not self._view.gates.get(name)}
+            found |= {
+                name: None for name in edges.after.get(unit, ()) if not self._view.open_gates.get(name)
+            }
         return found
 
     def _matters(self, provider: UnitName, unit: UnitName) -> bool:
@@ -163,7 +165,7 @@ class StartCheck:
 
         One that serves closes no gate; and behind the open gate of a grant nothing is waited for.
         """
-        is_open = bool(self._view.gates.get(unit))
+        is_open = bool(self._view.open_gates.get(unit))
         return not is_open or not self._serves(provider, self._view.spec(unit), is_sure=True)
 
     def _is_over(self, name: UnitName, spec: UnitSpec) -> bool:
@@ -201,7 +203,7 @@ class StartCheck:
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
-        return self._view.holder(unit) is not None
+        return self._view.stopped_with(unit) is not None
 
     def is_kept_down(self, unit: UnitName) -> bool:
         """Whether a unit that is down will not be started as things are."""
@@ -331,7 +333,7 @@ class StartCheck:
 
     def _precondition(self, unit: UnitName) -> CheckResult | None:
         """Say what others have to do before a unit can start, though it does not start them."""
-        spec, with_it = self._view.spec(unit), self._view.holder(unit)
+        spec, with_it = self._view.spec(unit), self._view.stopped_with(unit)
         lacking = self._lacks(spec) if spec is not None else None
         if lacking is not None:
             return CheckResult(
@@ -493,5 +495,5 @@ class StartCheck:
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
         if self._barriers.mirror_stops.may_tell(late, since):
             return True
-        ending = self._view.ending  # an earlier agent may have begun this
+        ending = self._view.stopping_units  # an earlier agent may have begun this
         return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)

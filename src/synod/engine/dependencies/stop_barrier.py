@@ -148,7 +148,7 @@ class StopBarriers:
         annotation a unit does not wait for the one that it has.
         """
         is_forgotten = self._view.are_units_read and unit not in self._view.specs
-        if self._view.seen(hold_of(unit)).is_up and not is_forgotten:
+        if self._view.observed(hold_of(unit)).is_up and not is_forgotten:
             return True
         if unit not in self._own:
             self.raise_(unit, NOBODY)
@@ -163,15 +163,15 @@ class StopBarriers:
             else:
                 self._view.send(peer, _call_of(own))
         is_waited_for = not own.is_answered and bool(missing) and own.client != NOBODY
-        if is_waited_for and all(map(self._view.is_near, missing)):
+        if is_waited_for and all(map(self._view.is_reachable, missing)):
             self._view.put(Extend(client=own.client, span=EXTENSION_USEC))
         return self._progress(own)
 
     def _missing(self, own: _Own) -> list[NodeName]:
         missing = [node for node in self._audience(own) if node not in own.done]
-        if self._view.yields(own.unit):
+        if self._view.must_stop_for_lease(own.unit):
             # The lease is running out: who cannot be reached cannot be waited for (safety rule 3.2).
-            return list(filter(self._view.is_near, missing))
+            return list(filter(self._view.is_reachable, missing))
         return missing
 
     def _audience(self, own: _Own) -> list[NodeName]:
@@ -190,7 +190,9 @@ class StopBarriers:
             nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(own, node))
             if row.spec is not None and not row.spec.is_exclusive:
                 nodes |= dict.fromkeys(node for node in row.reports if may_have(row, state.nodes[node]))
-        if not self._view.yields(own.unit):  # what is left of the lease is not spent on mere order
+        if not self._view.must_stop_for_lease(
+            own.unit
+        ):  # what is left of the lease is not spent on mere order
             nodes |= dict.fromkeys(hosts(self._view, self._readiness, own.followers))
         nodes |= {self._view.me: None}
         return [node for node in nodes if node in state.nodes]
@@ -250,7 +252,7 @@ class StopBarriers:
         else:
             own.is_answered = True
             if own.client == NOBODY:
-                self._view.touch([own.unit])
+                self._view.enqueue([own.unit])
                 self.unit_seen()
             else:
                 self._view.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
@@ -260,7 +262,7 @@ class StopBarriers:
         for unit, own in self._own.items():
             if own.client == client and not own.is_answered:
                 own.is_answered = True
-                self._view.touch([unit])
+                self._view.enqueue([unit])
                 return unit
         return None
 
@@ -269,7 +271,7 @@ class StopBarriers:
         own = self._own.get(unit)
         if own is not None and own.is_answered:
             del self._own[unit]
-            self._view.touch([unit])
+            self._view.enqueue([unit])
 
     def tick(self) -> None:
         """Repeat what is unanswered: messages are lost with streams."""
@@ -295,7 +297,9 @@ class StopBarriers:
             message.unit, fallen
         )
         # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
-        for target in map(view.seen, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))):
+        for target in map(
+            view.observed, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))
+        ):
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
@@ -305,18 +309,18 @@ class StopBarriers:
                 continue
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
                 continue
-            is_seen = not view.seen(name).is_gone or view.is_being_started(name)
+            is_seen = not view.observed(name).is_gone or view.is_being_started(name)
             (self.paused if is_seen else self.mirror_stops.unseen)[name] = message.unit
             if self._may_stop(name):
                 served.jobs[view.stop(name)] = None
-        view.touch([message.unit])
+        view.enqueue([message.unit])
         return self._serve_further(served)
 
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
         self.mirror_stops.job_done(job)
         if job in self._restarts:
-            self._view.touch(self._restarts.pop(job)[:1])
+            self._view.enqueue(self._restarts.pop(job)[:1])
         for served in list(self._served.values()):
             if job in served.jobs:
                 del served.jobs[job]
@@ -340,7 +344,7 @@ class StopBarriers:
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_earlier(served.unit)
         del self._served[(served.peer, served.unit)]
-        view.touch([served.unit, *self._dependents(served.unit)])
+        view.enqueue([served.unit, *self._dependents(served.unit)])
         if served.peer == view.me:
             self.hear_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
@@ -364,7 +368,7 @@ class StopBarriers:
         One that is being started waits at its closed gate. One that only comes after the provider matters
         while it is on its way down itself.
         """
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         if seen.is_down and not seen.is_populated and seen.job in ("", "start"):
             return False
         if unit in falling(self._view, provider):
@@ -376,11 +380,11 @@ class StopBarriers:
         """Repeat the stop of dependents whose stop job failed, or was cancelled by somebody's start job."""
         fallen = falling(self._view, served.unit)
         for name in units:
-            seen = self._view.seen(name)
+            seen = self._view.observed(name)
             is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
             own = self._own[name] if self._is_leading(name, served.unit) else None
             has_job = own is not None and own.client != NOBODY and bool(seen.job or not own.is_answered)
-            is_ours = name in fallen or self._view.is_stopping  # then the keeper makes no jobs
+            is_ours = name in fallen or self._view.is_shutting_down  # then the keeper makes no jobs
             is_due = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
             if is_due and not seen.is_unclear and self._may_stop(name):
                 self.paused[name] = served.unit
@@ -388,7 +392,7 @@ class StopBarriers:
 
     def _may_stop(self, unit: UnitName) -> bool:
         """Whether what depends on a dependent is asked: what ran on after a stop has no hold that would."""
-        return not self._view.seen(unit).is_up or self.is_clear(unit)
+        return not self._view.observed(unit).is_up or self.is_clear(unit)
 
     def _is_leading(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit goes down already, by a job of its own, and the provider goes with it."""
@@ -401,7 +405,7 @@ class StopBarriers:
         """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
         for name in earlier(self._view, unit):
             # In the place of a stop job a restart would not wait for the hold, and its barrier.
-            if self._view.seen(name).is_up and not self._view.is_being_stopped(name):
+            if self._view.observed(name).is_up and not self._view.is_being_stopped(name):
                 self._restarts[self._view.run("restart", name)] = (name, unit)
                 # Told before the answer to the barrier: the provider waits for it from now on.
                 if self._readiness.exported(name):
@@ -423,7 +427,7 @@ class StopBarriers:
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
-                self._view.touch([served.unit, *self._dependents(served.unit)])
+                self._view.enqueue([served.unit, *self._dependents(served.unit)])
 
     def _boot(self, node: NodeName) -> str:
         row = self._view.state.nodes.get(node)

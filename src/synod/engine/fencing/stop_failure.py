@@ -67,7 +67,7 @@ class StopFailures:
 
     def reconcile(self, unit: UnitName) -> None:
         """Note whether something is left of a unit that has ended."""
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         if seen.is_down and seen.is_populated and self._view.grant(unit) is not None:
             self._due.setdefault(unit, Usec(self._view.now + TIMEOUT_USEC))
         elif seen.is_down:
@@ -92,17 +92,17 @@ class StopFailures:
         view = self._view
         for unit in [unit for unit, due in self._due.items() if due <= view.now]:
             self._due[unit] = Usec(view.now + TIMEOUT_USEC)
-            if view.seen(unit).is_down:
+            if view.observed(unit).is_down:
                 self._start_check(unit, "processes are left of it")
             elif unit in view.stop_failed:
                 del view.stop_failed[unit]
-                view.touch([unit])
-            elif view.seen(unit).is_up and not view.is_being_stopped(unit):
+                view.enqueue([unit])
+            elif view.observed(unit).is_up and not view.is_being_stopped(unit):
                 self._forget(unit)  # nobody wants it to stop any more
 
     def _start_check(self, unit: UnitName, what: str) -> None:
         view, row = self._view, self._view.row(unit)
-        if view.is_stopping or row.spec is None:
+        if view.is_shutting_down or row.spec is None:
             return
         is_costly = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
         self._doom(unit, is_due=is_costly and self._are_others_enough)

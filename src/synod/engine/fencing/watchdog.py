@@ -61,7 +61,7 @@ class WatchdogControl:
     @property
     def _is_burning(self) -> bool:
         """Whether the fuse burns, and nobody is about to put it out."""
-        watchdog = self._view.seen(WATCHDOG)
+        watchdog = self._view.observed(WATCHDOG)
         is_going_out = watchdog.job in ("stop", "restart") or (
             self._job is not None and self._job[1] == "stop"
         )
@@ -81,7 +81,7 @@ class WatchdogControl:
     def _needs_watchdog(self) -> bool:
         """Whether the others count on a fuse here, or would have nothing else to count on."""
         view = self._view
-        return self._has_watchdog or view.is_promising or not view.is_fenceable
+        return self._has_watchdog or view.is_announcing_watchdog or not view.is_fenceable
 
     def renewed(self) -> None:
         """Feed the fuse: the lease was renewed just now."""
@@ -106,8 +106,8 @@ class WatchdogControl:
         if view.is_self_fencing and self._has_watchdog and self._is_covered:
             self._lease.forgo()
         is_being_lit = self._job is not None and self._job[1] == "start"
-        view.is_burning = is_being_lit or view.seen(WATCHDOG).active == "active"
-        view.is_guarded = view.are_units_read and (self._is_covered or not is_holding)
+        view.is_watchdog_armed = is_being_lit or view.observed(WATCHDOG).active == "active"
+        view.is_protected = view.are_units_read and (self._is_covered or not is_holding)
 
     def refresh(self) -> None:
         """Say what is permitted at this moment, before anybody acts on it: time and log have gone on."""
@@ -119,11 +119,11 @@ class WatchdogControl:
         view.must_yield = is_bound and self._has_watchdog and self._lease.is_running_out
         if view.is_cut_off != (is_bound and self._lease.is_running_out):
             view.is_cut_off = not view.is_cut_off
-            view.touch([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
+            view.enqueue([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
         if had_to_yield != view.must_yield:
-            view.touch([*view.specs, *view.state.rows])
+            view.enqueue([*view.specs, *view.state.rows])
         elif could_open != view.may_open:  # a node's first start waits for this, and so may a failover
-            view.touch(self._holder.granted())
+            view.enqueue(self._holder.granted())
 
     def _reconcile_watchdog(self, *, is_holding: bool) -> None:
         view = self._view
@@ -146,7 +146,7 @@ class WatchdogControl:
 
     def _run(self, verb: str) -> None:
         # While PID 1 cannot be asked there will be news of the fuse as soon as it can.
-        if self._job is None and not self._view.seen(WATCHDOG).is_unclear:
+        if self._job is None and not self._view.observed(WATCHDOG).is_unclear:
             self._job = (self._view.run(verb, WATCHDOG), verb)
 
     def job_done(self, job: int) -> None:
@@ -171,15 +171,15 @@ class WatchdogControl:
             return False
         if self._holder.close_all() or not view.are_units_read:
             return False
-        left = [unit for unit in view.specs if view.is_exclusive(unit) and not view.seen(unit).is_still]
+        left = [unit for unit in view.specs if view.is_exclusive(unit) and not view.observed(unit).is_still]
         for unit in left:
-            seen = view.seen(unit)
+            seen = view.observed(unit)
             is_stopping = (
                 seen.job == "stop" or seen.active == "deactivating" or view.is_being_stopped(unit)
             )
             if not seen.is_down and not seen.is_unclear and not is_stopping and unit not in view.stop_failed:
                 view.stop(unit)
-        if left or view.is_burning:
+        if left or view.is_watchdog_armed:
             return False
         stem, _, count = view.boot.partition("+")
         view.boot = f"{stem}+{int(count or 0) + 1}"

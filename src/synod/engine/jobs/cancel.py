@@ -52,19 +52,19 @@ class Cancellations:
     def passed(self, one: PendingRequest) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._passed[one.unit] = one
-        self._view.passed[one.unit] = None
+        self._view.past_gate[one.unit] = None
         self._settle(one.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
-        if unit in self._view.passed:
+        if unit in self._view.past_gate:
             self._dropped[unit] = self._exclusive.is_open(unit)
-        if unit in self._asking or unit in self._view.passed:
-            self._view.doubt(unit)
+        if unit in self._asking or unit in self._view.past_gate:
+            self._view.invalidate(unit)
 
     def is_unsure(self, one: PendingRequest) -> bool:
         """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
-        return one.unit in self._asking and self._view.is_in_doubt(one.unit)
+        return one.unit in self._asking and self._view.is_stale(one.unit)
 
     def reconcile(self, waiting: Container[int]) -> None:
         """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
@@ -72,26 +72,26 @@ class Cancellations:
             self._let_go(unit)
         for unit, one in list(self._passed.items()):
             is_off = unit in self._dropped and self._look_at_dropped(one)
-            if is_off or not self._view.seen(unit).is_still or self._exclusive.is_starting(unit):
-                del self._passed[unit], self._view.passed[unit]
+            if is_off or not self._view.observed(unit).is_still or self._exclusive.is_starting(unit):
+                del self._passed[unit], self._view.past_gate[unit]
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
         """Let the keeper go on; a start that never began looks like one that a condition has skipped."""
         if self._dropped.pop(unit, None) is None:
             return
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         if seen.is_gone and seen.was_skipped:
             self._exclusive.forgive(unit)
-        self._view.touch([unit])
+        self._view.enqueue([unit])
 
     def _look_at_dropped(self, one: PendingRequest) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
-        unit, seen = one.unit, self._view.seen(one.unit)
+        unit, seen = one.unit, self._view.observed(one.unit)
         if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
             self.take_back(one)
             return True
-        if not self._view.is_in_doubt(unit):
+        if not self._view.is_stale(unit):
             self._settle(unit)
         return False
 
@@ -100,7 +100,7 @@ class Cancellations:
         if not isinstance(one.request, GateRequest):
             return False
         unit = one.unit
-        is_past = self._exclusive.is_open(unit) and not self._view.seen(unit).is_still
+        is_past = self._exclusive.is_open(unit) and not self._view.observed(unit).is_still
         is_gone = self._is_gone(one, is_past=is_past or self._exclusive.is_starting(unit))
         if one.has_job:
             self._asking[unit] = one
@@ -110,15 +110,15 @@ class Cancellations:
 
     def _let_go(self, unit: UnitName) -> None:
         del self._asking[unit]
-        if self._view.seen(unit).is_gone:
-            self._view.touch([unit])
+        if self._view.observed(unit).is_gone:
+            self._view.enqueue([unit])
 
     def _is_gone(self, one: PendingRequest, *, is_past: bool) -> bool:
         """Follow a start from its question on; the answer waits until there is a wish to take back.
 
         ``is_past`` says that the unit may have begun: then it ends as any other does.
         """
-        view, seen = self._view, self._view.seen(one.unit)
+        view, seen = self._view, self._view.observed(one.unit)
         # A claim needs no wish, but without its start there is none, and the gate would never open.
         if one.is_committed and one.revision == 0 and not is_contested(view, one.unit):
             one.has_job = False
@@ -128,18 +128,18 @@ class Cancellations:
         one.is_off = one.is_off and seen.is_gone
         if not one.is_off:  # else what has happened since is not what has ended it
             self._follow(one, is_past=is_past)
-        is_due = one.is_committed and view.is_settled
+        is_due = one.is_committed and view.is_current
         if not one.has_job or not seen.is_gone or (one.is_off and not is_due):
             one.is_read = False
         elif not one.is_read:  # late news may tell of the start before this one, or not yet of the next
             one.is_read = True
-            view.doubt(one.unit)
-        is_sure = one.is_read and not view.is_in_doubt(one.unit)
+            view.invalidate(one.unit)
+        is_sure = one.is_read and not view.is_stale(one.unit)
         one.is_off = one.is_off or is_sure
         return is_sure and is_due
 
     def _follow(self, one: PendingRequest, *, is_past: bool) -> None:
-        seen = self._view.seen(one.unit)
+        seen = self._view.observed(one.unit)
         one.has_job = one.has_job or bool(seen.job)
         one.has_joined = one.has_joined or seen.active == "activating"
         is_done = one.has_joined and seen.is_gone and seen.has_worked
@@ -153,7 +153,7 @@ class Cancellations:
         """
         view = self._view
         is_ours = view.is_own_stop(unit) or self._start_check.is_taken_along(unit, since=since)
-        is_going = view.is_stopping or view.is_leaving or not view.is_settled
+        is_going = view.is_shutting_down or view.is_leaving or not view.is_current
         return is_ours or is_going or unit not in view.specs
 
     def take_back(self, one: PendingRequest) -> None:
@@ -163,7 +163,7 @@ class Cancellations:
 
     def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
         """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
-        is_off = self._view.seen(unit).is_gone and not self.has_other_cause(unit)
+        is_off = self._view.observed(unit).is_gone and not self.has_other_cause(unit)
         if is_off and self._is_own_request(unit, revision):
             self._deny(unit, done)
         else:
@@ -176,13 +176,13 @@ class Cancellations:
 
     def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
         def settled(_: object) -> None:
-            self._view.touch([unit])  # refused, it lets the gate open again
+            self._view.enqueue([unit])  # refused, it lets the gate open again
             done(unit)
 
         me, revision = self._view.me, self._view.row(unit).revision
         denial = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
         self._proposals.put(denial, settled)
-        self._view.touch([unit])  # a gate that is open is closed
+        self._view.enqueue([unit])  # a gate that is open is closed
 
 
 @dataclass(slots=True)
@@ -219,14 +219,14 @@ class LingeringGates:
         """Answer those that nobody has joined; return the questions of the others, which are new ones."""
         view, joined = self._view, dict[int, GateRequest]()
         for client, one in list(self._lingering_gates.items()):
-            seen = view.seen(one.unit)
+            seen = view.observed(one.unit)
             if seen.job not in NO_START and not seen.is_unclear:
                 del self._lingering_gates[client]
                 joined[client] = GateRequest(unit=one.unit, job=seen.job)
-            elif one.unit in view.gates or (one.is_read and not view.is_in_doubt(one.unit)):
+            elif one.unit in view.open_gates or (one.is_read and not view.is_stale(one.unit)):
                 del self._lingering_gates[client]
                 view.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
             elif not one.is_read and one.until <= view.now:  # news of a start are put off
                 one.is_read = True
-                view.doubt(one.unit)
+                view.invalidate(one.unit)
         return joined

@@ -112,7 +112,7 @@ class UnloggedStarts:
 
     def _is_asked_for(self, one: PendingRequest) -> bool:
         """Whether a start is still there: a gate outlives one that is cancelled."""
-        return not isinstance(one.request, GateRequest) or bool(self._view.seen(one.unit).job)
+        return not isinstance(one.request, GateRequest) or bool(self._view.observed(one.unit).job)
 
     def _send(self, start: _Start) -> None:
         one = start.one
@@ -222,7 +222,7 @@ class DesiredStateProposer:
     def _say_when_due(self, one: PendingRequest) -> None:
         """Say a wish that was put off, if the reason for that is gone or its time is up."""
         if isinstance(one.request, AwaitRequest):
-            is_due = self._view.is_settled and not self._is_idle(one.unit)  # a gate has said it
+            is_due = self._view.is_current and not self._is_idle(one.unit)  # a gate has said it
         else:
             is_due = not self._is_log_behind(one)
         if is_due or one.propose_at <= self._view.now:
@@ -369,7 +369,7 @@ class BootRequests:
         """Say what the boot asked for, once it is known which units need a wish and which have one."""
         for unit in list(self._units):
             row = self._view.row(unit)
-            if row.spec is None or not self._view.is_settled:
+            if row.spec is None or not self._view.is_current:
                 continue
             del self._units[unit]
             if row.spec.is_exclusive and row.desired is None:

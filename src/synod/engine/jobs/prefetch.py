@@ -26,7 +26,7 @@ class Prefetch:
     def gate_queued(self, unit: UnitName) -> None:
         """Note that PID 1 has a job for the gate of a unit; of many in one transaction the first counts."""
         view, row = self._view, self._view.row(unit)
-        if view.is_settled and not row.grants and self._planned_at != view.state.applied:
+        if view.is_current and not row.grants and self._planned_at != view.state.applied:
             for order in self.set_desired(unit).grants:
                 if order.node in view.connected:
                     view.send(order.node, PrefetchHint(unit=order.unit))

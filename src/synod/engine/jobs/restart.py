@@ -53,10 +53,10 @@ class Restarts:
 
     def reconcile(self, unit: UnitName) -> None:
         """Follow the job of a unit."""
-        view, seen = self._view, self._view.seen(unit)
+        view, seen = self._view, self._view.observed(unit)
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
             self._begun[unit] = view.now
-            if not view.is_settled:
+            if not view.is_current:
                 self._unjudged[unit] = None
             elif self._start_check.is_wanting(unit):
                 self._pulling[unit] = view.state.applied
@@ -67,7 +67,7 @@ class Restarts:
             self._pulling.pop(unit, None)
             self._unjudged.pop(unit, None)
             self._start_check.unprepared.pop(unit, None)
-        if unit in self._unjudged and view.is_settled:
+        if unit in self._unjudged and view.is_current:
             del self._unjudged[unit]
             if self._requires_what_has_ended(unit):
                 self._pulling[unit] = 0  # any stop may be later than the restart
@@ -88,7 +88,7 @@ class Restarts:
         """Note that the log has what a client had to say."""
         if one.unit in self._start_check.unprepared and isinstance(one.request, GateRequest):
             del self._start_check.unprepared[one.unit]
-            self._view.touch([one.unit])
+            self._view.enqueue([one.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
         """Whether the gate that asks now is that of a restart that has nothing to wish for.
@@ -111,31 +111,31 @@ class Restarts:
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
         """Note that a job was dropped; one that has run out of time is nobody's word."""
         view, begun = self._view, self._begun.get(unit)
-        if begun is None and self._exclusive.is_open(unit) and view.seen(hold_of(unit)).is_down:
+        if begun is None and self._exclusive.is_open(unit) and view.observed(hold_of(unit)).is_down:
             begun = NEVER
         if begun is None or is_late or unit in self._dropped or view.grant(unit) is None:
             return
         if not self._has_other_cause(unit, begun):
             self._dropped[unit] = (begun, view.row(unit).revision)
-            view.doubt(unit)
-            view.doubt(DRAIN)
+            view.invalidate(unit)
+            view.invalidate(DRAIN)
 
     def take_ended(self) -> dict[UnitName, int]:
         """Return, once, the units whose start or restart somebody has ended, with their revision then."""
         view, ended = self._view, dict[UnitName, int]()
         for unit in list(self._dropped):
-            if view.is_in_doubt(unit) or view.is_in_doubt(DRAIN):
+            if view.is_stale(unit) or view.is_stale(DRAIN):
                 continue
-            (begun, revision), seen = self._dropped.pop(unit), view.seen(unit)
-            view.touch([unit])
+            (begun, revision), seen = self._dropped.pop(unit), view.observed(unit)
+            view.enqueue([unit])
             is_off = _is_stopped(seen, is_restart=begun != NEVER)
-            is_word = view.seen(DRAIN).is_up and not self._has_other_cause(unit, begun)
+            is_word = view.observed(DRAIN).is_up and not self._has_other_cause(unit, begun)
             if is_off and is_word and seen.load != "masked":
                 ended[unit] = revision
         return ended
 
     def _has_other_cause(self, unit: UnitName, begun: Usec) -> bool:
-        return self._view.yields(unit) or self._cancellations.has_other_cause(unit, begun)
+        return self._view.must_stop_for_lease(unit) or self._cancellations.has_other_cause(unit, begun)
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:

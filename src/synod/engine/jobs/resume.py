@@ -47,9 +47,9 @@ class Resumption:
 
     def note(self, one: PendingRequest) -> None:
         """Bring the memo of a gate that waits up to date."""
-        if not isinstance(one.request, GateRequest) or not self._view.is_settled:
+        if not isinstance(one.request, GateRequest) or not self._view.is_current:
             return
-        has_ended = one.is_left and not self._view.seen(one.unit).job
+        has_ended = one.is_left and not self._view.observed(one.unit).job
         one.is_left = has_ended or self._cancellations.has_other_cause(one.unit, one.asked_at)
         if one.is_committed:  # without an entry there is nothing to take back
             saved_state = SavedState(
@@ -85,18 +85,18 @@ class Resumption:
             return
         for unit in [unit for unit in (*self._found, *self._said) if unit not in self._view.specs]:
             self._disown(unit)
-        if not self._view.may_judge:
+        if not self._view.can_classify_stops:
             return
         found, self._found = self._found, []
         for unit in found:
             saved_state, row = self._saved.of(gate_of(unit)), self._view.row(unit)
-            is_another = saved_state.until <= self._view.now and bool(self._view.seen(unit).job)
+            is_another = saved_state.until <= self._view.now and bool(self._view.observed(unit).job)
             if (saved_state.is_said or saved_state.revision <= row.revision) and not is_another:
                 self._said[unit] = saved_state.revision if saved_state.is_said else row.revision
                 self._stale_awaits.inherit(unit)
             else:
                 self._end(unit)  # whoever asks wishes anew
-        for unit in [unit for unit in self._said if not self._view.seen(unit).job]:
+        for unit in [unit for unit in self._said if not self._view.observed(unit).job]:
             self._cancellations.take_back_unasked(unit, self._said.pop(unit), self._end)
 
     def _disown(self, unit: UnitName) -> None:
@@ -116,4 +116,4 @@ class Resumption:
 
     def _let_go(self, unit: UnitName) -> None:
         self._undecided.pop(unit, None)
-        self._view.touch([unit])
+        self._view.enqueue([unit])

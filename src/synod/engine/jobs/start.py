@@ -162,12 +162,12 @@ class StartRequests:
             return False
         users = self._view.state.edges.named_by.get(request.unit, {})
         pulling = (mirror_of(request.unit), bound_of(request.unit), *users)
-        return self.stale_awaits.take(request.unit) or any(map(self._view.is_started_unasked, pulling))
+        return self.stale_awaits.take(request.unit) or any(map(self._view.is_started_automatically, pulling))
 
     def _is_optional(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
         """Whether nothing that is about to start here needs the provider that an await asks for."""
         users = self._view.state.edges.needed_by.get(request.unit, {})
-        is_needed = any(self._view.is_being_started(name) or self._view.seen(name).job for name in users)
+        is_needed = any(self._view.is_being_started(name) or self._view.observed(name).job for name in users)
         return isinstance(request, AwaitRequest) and not is_needed
 
     def _ask_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
@@ -190,7 +190,7 @@ class StartRequests:
         self._is_put_off = not is_due
         if is_due:
             self._judge_at = Usec(self._view.now + max(JUDGE_USEC, VERDICT_USEC * len(self.waiters.waiting)))
-        is_calm = not is_due and self._view.is_settled
+        is_calm = not is_due and self._view.is_current
         for one in list(self.waiters.waiting.values()):
             if is_calm and one.is_resting and one.request.unit not in touched:
                 continue
@@ -202,7 +202,7 @@ class StartRequests:
                 continue
             if self.cancellations.is_canceled(one):
                 self._call_off(one)
-            elif one.is_committed and self._view.is_settled:
+            elif one.is_committed and self._view.is_current:
                 self.restarts.has_asked(one)
                 self._look_at(one, is_due=is_due or not one.is_judged)
             else:

@@ -68,7 +68,7 @@ class StopOrigin:
             return False
         mirror_stops, bound = self._mirror_stops, map(bound_of, spec.binds_to)
         if any(
-            mirror_stops.begun(target) <= since and not self._view.seen(target).is_up for target in bound
+            mirror_stops.begun(target) <= since and not self._view.observed(target).is_up for target in bound
         ):
             return False
         targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
@@ -77,7 +77,7 @@ class StopOrigin:
 
     def _has_fallen(self, provider: UnitName) -> bool:
         """Whether a provider on this node goes down, or is, not by the cluster: PID 1 may pass that on."""
-        seen = self._view.seen(provider)
+        seen = self._view.observed(provider)
         is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
         return is_here and not seen.is_up and not self._view.is_own_stop(provider)
 
@@ -125,14 +125,14 @@ class StopRequests:
     def ask(self, client: int, request: HoldRequest) -> None:
         """Take a hold's question."""
         is_ours = self._is_ours(request.unit) and not self._origin.is_before_ours(request)
-        if self._view.may_judge:
+        if self._view.can_classify_stops:
             self._judge_stop(client, request, is_ours=is_ours)
         else:
             self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
 
     def reconcile(self) -> None:
         """Take up the early questions as soon as they can be judged."""
-        if self._early and self._view.may_judge:
+        if self._early and self._view.can_classify_stops:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
                 self._judge_stop(client, request, is_ours=is_ours)
@@ -146,7 +146,9 @@ class StopRequests:
             del self._said[hold]
             self._saved.leave(hold, BLANK)
         # What is left of the lease is for the stop itself.
-        self._let_go([client for client, (unit, _) in self._asking.items() if self._view.yields(unit)])
+        self._let_go(
+            [client for client, (unit, _) in self._asking.items() if self._view.must_stop_for_lease(unit)]
+        )
 
     def _stop_without_question(self, unit: UnitName, revision: int) -> None:
         """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
@@ -158,7 +160,7 @@ class StopRequests:
             self._commit(unit, revision, lambda: None)
 
     def _is_over(self, hold: UnitName) -> bool:
-        seen = self._view.seen(hold)
+        seen = self._view.observed(hold)
         return self._view.are_units_read and seen.active != "deactivating" and not seen.is_unclear
 
     def _judge_stop(self, client: int, request: HoldRequest, *, is_ours: bool) -> None:
@@ -168,7 +170,7 @@ class StopRequests:
             # Not annotated any more, or no cluster: nothing can depend on it elsewhere.
             self._barriers.raise_(unit, client)
             return
-        if (not request.job and self._view.seen(unit).is_gone) or self._undoes_nothing(request):
+        if (not request.job and self._view.observed(unit).is_gone) or self._undoes_nothing(request):
             # It ended by itself, and only its hold is cleared away: who could go on without it does so.
             self._view.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
@@ -188,7 +190,7 @@ class StopRequests:
     def _undoes_nothing(self, request: HoldRequest) -> bool:
         """Whether it is the stop of an instance that stays done: who went down with it would come back."""
         view, row = self._view, self._view.row(request.unit)
-        is_done = row.is_done and row.is_done_on(view.me) and view.seen(request.unit).is_still
+        is_done = row.is_done and row.is_done_on(view.me) and view.observed(request.unit).is_still
         return request.job == "stop" and is_done
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
@@ -201,7 +203,7 @@ class StopRequests:
         is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
         if is_said and not self._view.is_own_stop(unit):
             self._exclusive.replaced[unit] = Usec(self._view.now + COMMIT_USEC)
-        is_told = self._exclusive.is_starting(unit) and self._view.seen(unit).is_still
+        is_told = self._exclusive.is_starting(unit) and self._view.observed(unit).is_still
         grant, spec = self._view.grant(unit), self._view.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_told:
             told = UnitExited(unit=unit, node=self._view.me, epoch=grant.epoch, has_failed=True)
@@ -209,7 +211,7 @@ class StopRequests:
 
     def _is_ours(self, unit: UnitName) -> bool:
         """Whether this node stops a unit of its own accord."""
-        return self._view.is_own_stop(unit) or self._view.yields(unit)
+        return self._view.is_own_stop(unit) or self._view.must_stop_for_lease(unit)
 
     def _is_said_here(self, unit: UnitName, *, is_first: bool = False) -> bool:
         """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown.
@@ -217,7 +219,7 @@ class StopRequests:
         ``is_first`` says that it had begun before the cluster did anything (engine.jobs.stop).
         """
         row = self._view.row(unit)
-        if self._view.is_stopping or self._view.is_leaving or row.desired is Desired.STOPPED:
+        if self._view.is_shutting_down or self._view.is_leaving or row.desired is Desired.STOPPED:
             return False
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._view.me
         if row.grant_on(self._view.me) is None and not has_ended_here:
@@ -254,11 +256,11 @@ class StopRequests:
         """Let go of what could not be committed in time."""
         for unit in [unit for unit, until in self._exclusive.replaced.items() if until <= self._view.now]:
             del self._exclusive.replaced[unit]
-            self._view.touch([unit])
+            self._view.enqueue([unit])
         for client, (request, until, is_ours) in list(self._early.items()):
             if until > self._view.now:
                 continue
-            if self._view.are_units_read or self._view.yields(request.unit):
+            if self._view.are_units_read or self._view.must_stop_for_lease(request.unit):
                 del self._early[client]
                 self._judge_stop(client, request, is_ours=is_ours)
             else:  # what depends on it here is not known yet; PID 1 limits the wait
@@ -278,7 +280,7 @@ class StopRequests:
         self._asking.pop(client, None)
         self._early.pop(client, None)
         unit = self._barriers.unanswered(client)
-        if unit is not None and not self._view.seen(unit).is_gone:
+        if unit is not None and not self._view.observed(unit).is_gone:
             text = f"'{unit}' is stopped before what depends on it on other nodes was down."
             self._view.report(MessageId.BARRIER_TIMED_OUT, PRIORITY_WARNING, text, unit)
             self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)

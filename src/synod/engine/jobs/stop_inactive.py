@@ -72,11 +72,11 @@ class PendingStarts:
     def _can_wait(self, unit: UnitName) -> bool:
         """Whether a unit has no target, and gets none now: so it is at nearly every look during a start."""
         view, target = self._view, pending_of(unit)
-        if unit in self._rising or unit in self._barriers.paused or target in view.awake:
+        if unit in self._rising or unit in self._barriers.paused or target in view.live_units:
             return False
         if self._saved.of(target).is_owed:
             return False
-        is_known = unit in self._later or unit in view.awake
+        is_known = unit in self._later or unit in view.live_units
         return is_known or (view.is_exclusive(unit) and view.grant(unit) is None)
 
     def _look_at(self, unit: UnitName) -> None:
@@ -85,9 +85,9 @@ class PendingStarts:
         if self._proposals.proposed_state(unit) is not None or not (is_kept or self._is_untouched(unit)):
             self._forget(unit)
         is_listening = self._saved.of(target).is_owed
-        if is_listening and view.seen(target).is_gone:
+        if is_listening and view.observed(target).is_gone:
             self._hear(unit)
-        elif view.is_settled and not (is_listening and is_kept):
+        elif view.is_current and not (is_listening and is_kept):
             self._follow(unit, self._due(unit))
 
     def job_dropped(self, unit: UnitName) -> None:
@@ -97,8 +97,8 @@ class PendingStarts:
 
     def _is_at_its_gate(self, unit: UnitName) -> bool:
         """Whether somebody's start of a unit waits that has said nothing new; a wish would go with it."""
-        view, seen = self._view, self._view.seen(unit)
-        is_waiting = seen.is_down and seen.job == "start" and unit not in view.gates
+        view, seen = self._view, self._view.observed(unit)
+        is_waiting = seen.is_down and seen.job == "start" and unit not in view.open_gates
         is_same = self._saved.of(pending_of(unit)).revision == view.row(unit).revision
         return is_waiting and is_same and not self._is_stop_propagated(unit)
 
@@ -117,7 +117,7 @@ class PendingStarts:
 
     def _is_untouched(self, unit: UnitName) -> bool:
         """Whether a unit is down, and has no job but somebody's stop."""
-        view, seen = self._view, self._view.seen(unit)
+        view, seen = self._view, self._view.observed(unit)
         is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
         return is_idle and unit in view.specs and seen.load != "masked" and not view.is_own_stop(unit)
 
@@ -127,13 +127,18 @@ class PendingStarts:
         A node that yields may have lost the unit to another one, where no stop on this one is to reach it.
         """
         view = self._view
-        if not self._is_untouched(unit) or view.is_stopping or view.is_leaving or not view.is_settled:
+        if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
             return BLANK
         row, grant = view.row(unit), view.grant(unit)
         if not view.is_exclusive(unit):
             is_due = self._exclusive.per_node.is_due(unit)
         else:
-            is_due = grant is not None and not grant.is_revoked and row.is_wanted and not view.yields(unit)
+            is_due = (
+                grant is not None
+                and not grant.is_revoked
+                and row.is_wanted
+                and not view.must_stop_for_lease(unit)
+            )
         if not is_due or view.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
             return BLANK
         epoch = grant.epoch if grant is not None else EPOCH_NONE
@@ -153,7 +158,7 @@ class PendingStarts:
         elif self._saved.of(target).is_owed or unit in self._refused:
             pass
         elif (
-            unit in self._barriers.paused or view.seen(target).is_up
+            unit in self._barriers.paused or view.observed(target).is_up
         ) and not self._proposals.proposed_state(unit):
             self._raise(unit, due)  # beside a wish it is forgotten at every look, and each job brings one
         else:
@@ -168,7 +173,7 @@ class PendingStarts:
             self._view.run("start", pending_of(unit))
 
     def _note_raised(self, unit: UnitName) -> None:
-        due, target = self._rising.pop(unit), self._view.seen(pending_of(unit))
+        due, target = self._rising.pop(unit), self._view.observed(pending_of(unit))
         if target.is_up:
             self._saved.leave(target.unit, due)
         else:
@@ -176,7 +181,7 @@ class PendingStarts:
 
     def _lower(self, unit: UnitName) -> None:
         """Stop a target that stands for nothing, but not in the way of the unit's start."""
-        target = self._view.seen(pending_of(unit))
+        target = self._view.observed(pending_of(unit))
         if not target.is_up:
             self._falling.pop(unit, None)
         elif unit not in self._falling and not self._view.is_being_started(unit):
@@ -186,9 +191,9 @@ class PendingStarts:
     def _hear(self, unit: UnitName) -> None:
         if self._view.is_exclusive(unit):
             self._heard[unit] = False
-            self._view.doubt(unit)  # a start may have followed
-            self._view.doubt(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
-        elif self._view.is_settled:
+            self._view.invalidate(unit)  # a start may have followed
+            self._view.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
+        elif self._view.is_current:
             if self._saved.of(pending_of(unit)).revision == self._view.row(unit).revision:
                 self._exclusive.per_node.cancel(unit)
             self._forget(unit)
@@ -197,12 +202,12 @@ class PendingStarts:
         """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
         view = self._view
         for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
-            seen, was = view.seen(unit), self._saved.of(pending_of(unit))
+            seen, was = view.observed(unit), self._saved.of(pending_of(unit))
             is_stopping = seen.job == "stop" or view.is_own_stop(unit)
-            is_unread = view.is_in_doubt(unit) or view.is_in_doubt(DRAIN) or seen.is_unclear
-            if not view.is_settled or is_unread or is_stopping:
+            is_unread = view.is_stale(unit) or view.is_stale(DRAIN) or seen.is_unclear
+            if not view.is_current or is_unread or is_stopping:
                 continue
-            if self._due(unit).begun == was.begun != EPOCH_NONE and view.seen(DRAIN).is_up:
+            if self._due(unit).begun == was.begun != EPOCH_NONE and view.observed(DRAIN).is_up:
                 self._heard[unit] = True
                 yield unit, was.revision
             else:
@@ -212,4 +217,4 @@ class PendingStarts:
         """Note that there is no more to do about a stop."""
         del self._heard[unit]
         self._forget(unit)
-        self._view.touch([unit])
+        self._view.enqueue([unit])

@@ -79,7 +79,7 @@ class StopWait:
         """Name something that runs, needs a unit, and had run on after its end."""
         view = self._view
         users = map(view.row, view.state.edges.needed_by.get(unit, ()))
-        held = (row for row in users if view.holder(row.unit) == unit)
+        held = (row for row in users if view.stopped_with(row.unit) == unit)
         running = (row.unit for row in held if row.is_seen_up or "deactivating" in row.observed.values())
         return next(running, None)
 

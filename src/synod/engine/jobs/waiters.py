@@ -45,7 +45,7 @@ class Waiters:
         if isinstance(one.request, AwaitRequest):
             self._refused.pop(one.unit, None)
             self._mirrors.awaited[one.unit] = self._mirrors.awaited.get(one.unit, 0) + 1
-            self._view.touch([one.unit])
+            self._view.enqueue([one.unit])
         elif isinstance(one.request, GateRequest):
             self._mirrors.gated[one.unit] = self._mirrors.gated.get(one.unit, 0) + 1
 
@@ -111,7 +111,7 @@ class Waiters:
         if not counts[one.unit]:
             del counts[one.unit]
         if isinstance(one.request, AwaitRequest):
-            self._view.touch([one.unit])
+            self._view.enqueue([one.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:
         """Answer a client, whether it has waited or not."""

@@ -101,7 +101,7 @@ class ExclusiveController:
 
     def _is_back(self, unit: UnitName) -> bool:
         """Whether what went down with a provider runs again, whoever has started it."""
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         is_going = self._view.is_own_stop(unit) or self._barriers.paused[unit] in self._barriers.going
         return not (seen.is_down or seen.is_unclear or is_going) and self._start_check.may_start(unit)
 
@@ -119,17 +119,17 @@ class ExclusiveController:
             self._runs.pop(unit, None)
             return
         run = self._run(unit, grant.epoch)
-        if run.is_released or unit not in view.local:
+        if run.is_released or unit not in view.observed_units:
             return
         if view.must_yield:
-            self._stop(unit, run, view.seen(unit))
-        if view.seen(unit).is_gone and run.job is None:
+            self._stop(unit, run, view.observed(unit))
+        if view.observed(unit).is_gone and run.job is None:
             self._release(unit, run, StopReason.STOPPED, "not annotated here any more")
 
     # Units that need a grant
 
     def _look_exclusive(self, unit: UnitName) -> None:
-        grant, seen = self._view.grant(unit), self._view.seen(unit)
+        grant, seen = self._view.grant(unit), self._view.observed(unit)
         if grant is None:
             self._gates.close(unit)
             self._runs.pop(unit, None)
@@ -142,7 +142,7 @@ class ExclusiveController:
         self._end_turn(unit, grant, seen)
         if self._is_unwanted(unit, grant):
             self._take_down(unit, run, seen)
-        elif self._view.yields(unit) or self._start_check.is_held(unit):
+        elif self._view.must_stop_for_lease(unit) or self._start_check.is_held(unit):
             # The grant is kept: the lease may come back before somebody else may have it, and so may the
             # unit that this one went down with.
             self._stop(unit, run, seen)
@@ -162,7 +162,7 @@ class ExclusiveController:
 
     def _end_turn(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Let others start when the start of a unit is over, or will not come as things are."""
-        is_idle = seen.is_still and not (self.is_open(unit) or self._view.is_in_doubt(unit))  # jobs or not
+        is_idle = seen.is_still and not (self.is_open(unit) or self._view.is_stale(unit))  # jobs or not
         is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
         if self._start_locks.has(unit, grant) and (
             is_over or (is_idle and self._start_check.is_kept_down(unit))
@@ -192,7 +192,7 @@ class ExclusiveController:
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
         row = self._view.row(unit)
-        is_going = self._view.is_leaving or self._view.is_stopping
+        is_going = self._view.is_leaving or self._view.is_shutting_down
         return grant.is_revoked or row.desired is not Desired.STARTED or is_going
 
     def _awaits_word(self, unit: UnitName) -> bool:
@@ -200,10 +200,10 @@ class ExclusiveController:
         return unit in self.only_here or any(unit in units for units in self.undecided)
 
     def _start(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> None:
-        run.is_unsure = self._view.seen(hold_of(unit)).is_up or self._view.seen(unit).has_failed
+        run.is_unsure = self._view.observed(hold_of(unit)).is_up or self._view.observed(unit).has_failed
         self._remember(unit)  # before the gate opens
         self._gates.set(unit, grant, is_open=True)
-        if unit not in self._view.gates:
+        if unit not in self._view.open_gates:
             return
         self._barriers.paused.pop(unit, None)
         if self._awaits_word(unit):
@@ -233,19 +233,19 @@ class ExclusiveController:
             # The next start waits at the gate until nothing is left of this one.
             self._gates.close(unit)
         else:
-            is_running = unit in self._view.gates
+            is_running = unit in self._view.open_gates
             is_open = self._start_check.may_start(unit, is_running=is_running) and not self._is_in_conflict(
                 unit
             )
             is_open = is_open and (is_running or seen.is_up or self._start_locks.is_free(unit, grant))
             self._gates.set(unit, grant, is_open=is_open)
-            if unit not in self._view.gates:
+            if unit not in self._view.open_gates:
                 run.was_shut = True
             elif seen.is_up or seen.is_populated:
                 run.was_shut = run.is_overdue = False
             elif not is_running and seen.is_down:
                 run.is_overdue = True
-            run.was_tried = run.was_tried or seen.is_up or unit in self._view.gates
+            run.was_tried = run.was_tried or seen.is_up or unit in self._view.open_gates
             run.was_up = run.was_up or seen.is_up
         run.follow(seen)
 
@@ -253,7 +253,7 @@ class ExclusiveController:
         told = self._view.row(unit).observed.get(self._view.me)  # by the agent before this one, perhaps
         run.was_up = run.was_up or seen.is_up or told in UP_STATES
         self._stop(unit, run, seen)
-        if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_stopping:
+        if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_shutting_down:
             run.job, run.is_being_stopped = self._view.stop(unit), True
         # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
@@ -265,10 +265,12 @@ class ExclusiveController:
         run.begin_anew()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
-        is_new = unit in self.replaced and not (self._view.row(unit).is_wanted or self._view.yields(unit))
+        is_new = unit in self.replaced and not (
+            self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
+        )
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
             pass  # a start job waits at the gate, where it says what is wanted; leftovers heed no job
-        elif run.job is not None or self._view.is_stopping or unit in self._view.stop_failed:
+        elif run.job is not None or self._view.is_shutting_down or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
             # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
@@ -283,7 +285,7 @@ class ExclusiveController:
         if self._awaits_word(unit) or run.ending is None:
             return
         has_failed = run.ending.ending is StopReason.FAILED
-        if has_failed and self._view.row(unit).ends_when_failed and self._view.seen(hold_of(unit)).is_up:
+        if has_failed and self._view.row(unit).ends_when_failed and self._view.observed(hold_of(unit)).is_up:
             # OnUnitFailure=stop: a stop job takes its hold down, and that asks for the barrier.
             run.job, run.is_being_stopped = self._view.stop(unit), True
         else:
@@ -296,13 +298,13 @@ class ExclusiveController:
             # Also a start that failed while its provider was going down: it is made again with the provider.
             run.begin_anew()
             run.is_unsure = False
-            self._view.touch([unit])
+            self._view.enqueue([unit])
         elif run.ending is not None:
             pass
         elif self._was_skipped(unit, run, seen):
             run.begin_anew()
             run.was_shut = run.is_overdue = False
-            self._view.touch([unit])
+            self._view.enqueue([unit])
         elif run.has_failed(seen):
             reason = run.failure or f"result '{seen.result}'"
             run.ending = self._proof(unit, run, StopReason.FAILED, reason)
@@ -317,7 +319,7 @@ class ExclusiveController:
         A start leaves its hold behind: active when the unit ended by itself, failed after a stop job that no
         agent has heard of.
         """
-        hold = self._view.seen(hold_of(unit))
+        hold = self._view.observed(hold_of(unit))
         return seen.active == hold.active == "inactive" and not hold.job
 
     def _has_worked(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
@@ -327,7 +329,7 @@ class ExclusiveController:
         """
         view = self._view
         is_over = run.is_inherited and seen.active == "inactive" and not seen.was_skipped
-        is_over = is_over and view.seen(hold_of(unit)).is_up and not view.row(unit).has_been_up
+        is_over = is_over and view.observed(hold_of(unit)).is_up and not view.row(unit).has_been_up
         return (seen.has_worked or is_over) and not run.was_up
 
     def _was_skipped(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
@@ -345,7 +347,7 @@ class ExclusiveController:
         self._give_back(run, self._proof(unit, run, ending, reason))
 
     def _proof(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> Release:
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         has_worked = self._has_worked(unit, run, seen)
         was_up = run.was_up or has_worked
         return Release(
@@ -355,10 +357,10 @@ class ExclusiveController:
         )  # fmt: skip
 
     def _give_back(self, run: ExclusiveRun, proof: Release) -> None:
-        unit, is_going = proof.unit, self._view.is_leaving or self._view.is_stopping
-        if is_going and not self._view.is_known_to_go:
+        unit, is_going = proof.unit, self._view.is_leaving or self._view.is_shutting_down
+        if is_going and not self._view.is_departure_committed:
             return  # given back now, the grant would come again
-        if self._view.is_in_doubt(unit):
+        if self._view.is_stale(unit):
             return  # it is looked at again when it was read
         run.is_released = True
         self._barriers.paused.pop(unit, None)
@@ -368,7 +370,7 @@ class ExclusiveController:
         def settled(change: object) -> None:
             if change is None:
                 run.is_released = False
-                self._view.touch([unit])
+                self._view.enqueue([unit])
 
         self._proposals.put(proof, settled)
 
@@ -384,24 +386,24 @@ class ExclusiveController:
 
         It is one by this node's own annotation, by the one that counts, or by the grant under which it runs.
         """
-        if any(epoch != EPOCH_NONE for epoch in self._view.gates.values()):
+        if any(epoch != EPOCH_NONE for epoch in self._view.open_gates.values()):
             return True
-        return self._view.has_suspects or any(self._may_be_running(unit) for unit in self._runs)
+        return self._view.may_run_exclusive or any(self._may_be_running(unit) for unit in self._runs)
 
     def _may_be_running(self, unit: UnitName) -> bool:
         view = self._view
-        is_unread = unit not in view.specs and unit not in view.local
-        return is_unread or not view.seen(unit).is_still or view.is_in_doubt(unit)
+        is_unread = unit not in view.specs and unit not in view.observed_units
+        return is_unread or not view.observed(unit).is_still or view.is_stale(unit)
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed one that has not shown yet."""
-        for unit in list(self._view.gates):
+        for unit in list(self._view.open_gates):
             self._gates.close(unit)
-        return self._view.has_doubts
+        return self._view.has_stale
 
     def is_open(self, unit: UnitName) -> bool:
         """Whether the gate of a unit is open."""
-        return unit in self._view.gates
+        return unit in self._view.open_gates
 
     def passed(self, unit: UnitName) -> None:
         """Note that a start has waited at the gate until it was open."""
@@ -418,7 +420,7 @@ class ExclusiveController:
         run = self._runs.get(unit)
         if run is not None:
             run.begin_anew()
-        self._view.touch([unit])
+        self._view.enqueue([unit])
 
     def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:
         """Note that a job of the keeper ended, or that PID 1 may never have taken it."""
@@ -430,7 +432,7 @@ class ExclusiveController:
             return
         run.job, run.is_being_stopped = None, False
         run.is_unsure = result == "unknown"
-        if result in ("failed", "timeout", "dependency", "error") and self._view.seen(unit).is_gone:
+        if result in ("failed", "timeout", "dependency", "error") and self._view.observed(unit).is_gone:
             run.failure = text or f"its start job ended with result '{result}'"
-            if self._view.seen(unit).active == "failed":
-                run.failure = f"result '{self._view.seen(unit).result}'"
+            if self._view.observed(unit).active == "failed":
+                run.failure = f"result '{self._view.observed(unit).result}'"

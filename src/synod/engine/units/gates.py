@@ -21,12 +21,12 @@ from synod.model.state import Change
 
 
 class Gates:
-    """Opens and closes; which ones are open is in ``NodeView.gates``."""
+    """Opens and closes; which ones are open is in ``NodeView.open_gates``."""
 
     def __init__(self, view: NodeView, proposals: Proposals, found_open: dict[UnitName, Epoch]) -> None:
         self._view = view
         self._proposals = proposals
-        self._open = view.gates
+        self._open = view.open_gates
         self._open.update(found_open)
         self._sources: dict[UnitName, str] = {}
         """What the open gates say of the node from which a unit comes: a later start must not look there."""
@@ -34,7 +34,7 @@ class Gates:
     def set(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
         """Open a gate if that is safe, else close it; one that is as it should be is not touched."""
         if is_open and grant.epoch != EPOCH_NONE:
-            is_open = self._view.may_open and (unit in self._open or self._view.is_told(unit))
+            is_open = self._view.may_open and (unit in self._open or self._view.is_spec_committed(unit))
             is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
         if not is_open:
             self.close(unit)
@@ -48,7 +48,7 @@ class Gates:
         """Close a gate; its unit is in doubt then until it was read."""
         self._sources.pop(unit, None)
         if self._open.pop(unit, None) is not None:
-            self._view.close(unit)
+            self._view.close_gate(unit)
 
 
 class StartLocks:
@@ -85,7 +85,7 @@ class StartLocks:
 
         def settled(_: Change | None) -> None:
             self._asking.pop(unit, None)
-            self._view.touch([unit])
+            self._view.enqueue([unit])
 
         turn = StartLock(unit=unit, node=self._view.me, epoch=grant.epoch, is_over=is_over)
         self._proposals.put(turn, settled)

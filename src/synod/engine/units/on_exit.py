@@ -33,13 +33,13 @@ class ExitReporter:
         """Note that an exclusive unit is about to go down, and to keep its grant."""
         grant, spec = self._view.grant(unit), self._view.spec(unit)
         if grant is not None and spec is not None and (spec.on_failure or spec.on_success):
-            self._expected[unit] = self._view.seen(unit).jobs_done
+            self._expected[unit] = self._view.observed(unit).jobs_done
             self._remember(unit, grant.epoch)
-            self._view.touch([unit])
+            self._view.enqueue([unit])
 
     def reconcile(self, unit: UnitName) -> None:
         """Compare a unit with what it was before."""
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         if not seen.is_unclear:
             self._look_at_granted(unit, seen)
             self._look_at_instance(unit, seen)
@@ -80,7 +80,7 @@ class ExitReporter:
         self._last[unit] = seen
         has_failed = _was_failure(seen)
         following = spec.on_failure if has_failed else spec.on_success
-        if following and _has_ended(last, seen) and not view.is_stopping:  # as of a unit that moves
+        if following and _has_ended(last, seen) and not view.is_shutting_down:  # as of a unit that moves
             told = UnitExited(unit=unit, node=view.me, epoch=EPOCH_NONE, has_failed=has_failed)
             self._proposals.put(told, lambda _: None)
 

@@ -57,7 +57,7 @@ class UpheldInstances:
 
     def reconcile(self, unit: UnitName) -> bool:
         """Follow an instance; return True, once, when it has ended and is to be started again."""
-        view, row, seen = self._view, self._view.row(unit), self._view.seen(unit)
+        view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
         if row.spec is None or unit not in view.state.edges.upheld_by:
             self._records.pop(unit, None)
             return False
@@ -105,7 +105,7 @@ class OneshotResults:
 
     def reconcile(self, unit: UnitName, *, is_heeded: bool) -> None:
         """Take news of a unit; ``is_heeded``: no start is left to make for the last word on it."""
-        view, seen = self._view, self._view.seen(unit)
+        view, seen = self._view, self._view.observed(unit)
         if seen.active in UP_STATES:
             self._begun.pop(unit, None)
             self._done.pop(unit, None)
@@ -125,7 +125,7 @@ class OneshotResults:
         is_news = (
             oneshot_result is not None
             and oneshot_result.revision == row.revision
-            and self._view.seen(unit).is_gone
+            and self._view.observed(unit).is_gone
         )
         return oneshot_result if is_news and not row.is_done_on(self._view.me) else None
 
@@ -174,13 +174,13 @@ class PerNodeController:
         """Instances that somebody has started since a word that they are to stop, with its revision."""
         for unit, saved_state in saved.of_subjects.items():
             if saved_state.overruled:
-                view.claims.overruled[unit] = list(saved_state.overruled)
+                view.claims.overridden[unit] = list(saved_state.overruled)
 
     def reconcile(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
-        row, seen = self._view.row(unit), self._view.seen(unit)
+        row, seen = self._view.row(unit), self._view.observed(unit)
         may_be_here = self._may_be_here(unit)
-        is_running = unit in self._view.gates and not seen.is_gone and not seen.is_called
+        is_running = unit in self._view.open_gates and not seen.is_gone and not seen.is_called
         is_lacking = any(row.lacks.values()) and not row.is_left_alone
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
@@ -193,7 +193,7 @@ class PerNodeController:
             # With a number in this node's own annotation even an automatic restart waits for a grant.
             is_open = False
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
-        if self._view.is_settled and not seen.is_unclear:
+        if self._view.is_current and not seen.is_unclear:
             self._mend_pause(unit, seen)
             self._uphold(unit)
             may_start = is_open and self._start_check.may_start(unit)
@@ -222,18 +222,18 @@ class PerNodeController:
 
     def _may_be_here(self, unit: UnitName) -> bool:
         spec, here = self._view.spec(unit), self._view.state.nodes.get(self._view.me)
-        return bool(spec and here and not barred(spec, here) and self._view.is_settled)
+        return bool(spec and here and not barred(spec, here) and self._view.is_current)
 
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate; that of a unit with rivals opens for one run at a time."""
         view, is_over = self._view, False
-        view.claims.due.pop(unit, None)
+        view.claims.pending.pop(unit, None)
         if is_open and not is_running and is_contested(view, unit):
             is_open = not seen.is_gone and has_claim(view, unit)
-            is_over = seen.is_gone and unit in view.gates
+            is_over = seen.is_gone and unit in view.open_gates
             if seen.is_called and not is_open:
-                view.claims.due[unit] = None
-        self._follow_start(unit, seen, is_closing=unit in view.gates and not is_open)
+                view.claims.pending[unit] = None
+        self._follow_start(unit, seen, is_closing=unit in view.open_gates and not is_open)
         self._gates.set(unit, Grant(instance=0, node=view.me, epoch=EPOCH_NONE), is_open=is_open)
         if is_over and not seen.was_skipped:
             self._shut_out[unit] = None  # the next start may be there, and not have shown yet
@@ -244,12 +244,12 @@ class PerNodeController:
         if is_closing:
             self._closed[unit] = None
         is_new = unit in self._closed
-        if is_new and not is_closing and not self._view.is_in_doubt(unit):
+        if is_new and not is_closing and not self._view.is_stale(unit):
             del self._closed[unit]
         if is_new and seen.is_down and has_job:
             self._shut_out[unit] = None
         elif unit in self._shut_out and not has_job and not seen.is_unclear:
-            if self._view.is_in_doubt(unit):
+            if self._view.is_stale(unit):
                 return
             del self._shut_out[unit]
             if seen.is_gone and seen.was_skipped:
@@ -266,7 +266,7 @@ class PerNodeController:
 
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
         """Do what was said after the revision ``handled``, or is left from the boot or a barrier."""
-        row, seen = self._view.row(unit), self._view.seen(unit)
+        row, seen = self._view.row(unit), self._view.observed(unit)
         if unit in self.owed and may_start:
             del self.owed[unit]
             self._asked[self._view.run("start", unit)] = "start"
@@ -279,11 +279,11 @@ class PerNodeController:
             self._gates.close(unit)  # a start may have passed that has not shown yet
         elif is_stopped:
             self._desired[unit] = row.revision
-            self._view.touch([unit])
+            self._view.enqueue([unit])
             self._barriers.paused.pop(unit, None)
             self.forget(unit)
             # Also beside somebody's stop job: only of its own does this node hear whether it fails.
-            if not seen.is_gone and not (seen.job == "stop" and self._view.is_stopping):
+            if not seen.is_gone and not (seen.job == "stop" and self._view.is_shutting_down):
                 self._stop(unit, is_said=row.desired is Desired.STOPPED and row.revision > handled)
         elif may_start and seen.is_gone and not self._start_check.is_held(unit):
             self._desired[unit] = row.revision
@@ -297,18 +297,18 @@ class PerNodeController:
     def _stop(self, unit: UnitName, *, is_said: bool) -> None:
         self._asked[self._view.stop(unit)] = "stop"
         if is_said:
-            self._view.claims.obeyed[unit] = None
+            self._view.claims.requested_stops[unit] = None
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
         view, held, overruled = (
             self._view,
             self._view.row(unit).stopped_with.items(),
-            self._view.claims.overruled,
+            self._view.claims.overridden,
         )
         if lasting := [item for item in overruled.pop(unit, ()) if item in held]:
             overruled[unit] = lasting
-        cause = view.holder(unit)
+        cause = view.stopped_with(unit)
         if cause is not None and seen.is_gone and view.is_being_started(unit):
             return  # it is news when that start has shown
         is_news, self._held[unit] = not self._held.get(unit), cause is not None
@@ -332,7 +332,7 @@ class PerNodeController:
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
         view, known = self._view, self._saved.of(unit)
-        job = view.seen(unit).job
+        job = view.observed(unit).job
         is_starting = view.is_being_started(unit) and job != "start"
         is_unsure = is_starting or (view.is_being_stopped(unit) and job != "stop")
         saved_state = SavedState(
@@ -340,7 +340,7 @@ class PerNodeController:
             cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
             is_owed=unit in self.owed or (known.is_owed and is_starting),
             is_said=self._by_hand.get(unit) == view.row(unit).revision,
-            overruled=tuple(view.claims.overruled.get(unit, ())),
+            overruled=tuple(view.claims.overridden.get(unit, ())),
             is_held=known.is_held if is_unsure else self._held.get(unit, False),
         )
         self._saved.leave(unit, saved_state)
@@ -392,10 +392,10 @@ class PerNodeController:
         """Note that a job ended, or that PID 1 may never have taken it."""
         asked = self._asked.pop(job, None)
         if asked == "stop":
-            self._view.claims.obeyed.pop(unit, None)
+            self._view.claims.requested_stops.pop(unit, None)
         if asked == "start":
             self.oneshot_results.job_done(unit, result)
-        has_failed = result in ("failed", "timeout") and self._view.seen(unit).is_up
+        has_failed = result in ("failed", "timeout") and self._view.observed(unit).is_up
         # A start that has replaced the stop would be somebody's later word, but for the want of a ticket.
         is_in_vain = result == "canceled" and any(self._view.row(unit).lacks.values())
         is_stop_propagated = (

@@ -68,13 +68,13 @@ class Reporter:
     @property
     def is_complete(self) -> bool:
         """Whether this node may speak for its units: registered, and its units have been read."""
-        return self._view.is_settled and self._view.are_units_read
+        return self._view.is_current and self._view.are_units_read
 
     def reconcile(self) -> None:
         """Report what the log does not know yet."""
         view = self._view
         row = view.state.nodes.get(view.me)
-        if row is None or view.is_stopping or view.is_leaving:
+        if row is None or view.is_shutting_down or view.is_leaving:
             return
         if row.state is NodeState.FENCED and row.boot == view.boot:
             return  # it is to come back as a new incarnation, once nothing runs (engine.fencing.watchdog)
@@ -83,30 +83,30 @@ class Reporter:
         elif row.state is NodeState.LOST or row.boot != view.boot:
             view.is_registered = False
             self._register()
-        elif view.are_units_read and view.is_settled:
+        elif view.are_units_read and view.is_current:
             # With a fence device for this node its units need no fuse, and run on without a quorum. A fuse
             # is promised only while it burns, or while nothing needs it; it is recalled at any time.
             has_watchdog = not view.is_fenceable
-            if row.has_watchdog != has_watchdog and (view.is_guarded or not has_watchdog):
+            if row.has_watchdog != has_watchdog and (view.is_protected or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()
             self._report_devices()
-            for unit in view.claims.due:
+            for unit in view.claims.pending:
                 self.unit_seen(unit)
-            view.claims.due.clear()
+            view.claims.pending.clear()
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
         if self._is_registering:
             return
         self._is_registering = True
         view = self._view
-        view.is_promising = bool(has_watchdog)
+        view.is_announcing_watchdog = bool(has_watchdog)
 
         def settled(change: Change | None) -> None:
-            self._is_registering = view.is_promising = False
+            self._is_registering = view.is_announcing_watchdog = False
             if change is not None and not change.refusal:
                 view.is_registered = True
-                view.touch([*view.specs, *view.state.rows])
+                view.enqueue([*view.specs, *view.state.rows])
                 self._tell_again()
 
         row = view.state.nodes[view.me]
@@ -147,7 +147,7 @@ class Reporter:
         for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
             if view.me in view.row(unit).observed:
                 self.unit_seen(unit)  # its news may have come while this agent knew no annotation of it
-        news = [unit for unit in sorted([*changed, *gone]) if not view.is_in_doubt(unit)]
+        news = [unit for unit in sorted([*changed, *gone]) if not view.is_stale(unit)]
         if len(news) < len(changed) + len(gone):
             self._compared = None  # whether the rest runs is known when it was read
         if not news:
@@ -170,7 +170,7 @@ class Reporter:
         """
         view, adopted = self._view, self._view.row(unit).spec
         was_free = adopted is not None and not adopted.is_exclusive
-        return (unit in view.specs or was_free) and not view.seen(unit).is_still
+        return (unit in view.specs or was_free) and not view.observed(unit).is_still
 
     def _report_devices(self) -> None:
         view = self._view
@@ -185,12 +185,12 @@ class Reporter:
 
     def unit_seen(self, unit: UnitName) -> None:
         """Take a unit's state for the next report; one that cannot be read is none."""
-        if self._view.seen(unit).is_unclear:
+        if self._view.observed(unit).is_unclear:
             return
         self._note_stop(unit)
         active = self._state(unit)
         view = self._view
-        if unit in view.specs and (unit in view.claims.due or self._observed.get(unit) != active):
+        if unit in view.specs and (unit in view.claims.pending or self._observed.get(unit) != active):
             self._observe(unit, active)
             is_awaited = active == "activating" and unit in view.state.edges.before
             is_urgent = is_contested(view, unit) or (is_awaited and not view.is_exclusive(unit))
@@ -205,10 +205,14 @@ class Reporter:
 
     def _note_stop(self, unit: UnitName) -> None:
         """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
-        view, seen = self._view, self._view.seen(unit)
-        if unit in view.claims.obeyed:
+        view, seen = self._view, self._view.observed(unit)
+        if unit in view.claims.requested_stops:
             self._stopped.pop(unit, None)
-        elif seen.job == "stop" and unit in view.specs and not (view.is_exclusive(unit) or view.is_stopping):
+        elif (
+            seen.job == "stop"
+            and unit in view.specs
+            and not (view.is_exclusive(unit) or view.is_shutting_down)
+        ):
             self._stopped[unit] = None
         elif seen.is_up:
             self._stopped.pop(unit, None)
@@ -218,7 +222,7 @@ class Reporter:
 
         What it has held for that stop may have been started since.
         """
-        if unit in self._view.claims.obeyed:
+        if unit in self._view.claims.requested_stops:
             return self._observed[unit] in UP_STATES
         return unit in self._stopped
 
@@ -228,12 +232,12 @@ class Reporter:
         Nor in the middle of a restart, if it has no grant that would tell that it comes again; nor while
         its start waits and others come after it, or, if it has rivals, for nothing but its claim.
         """
-        seen = self._view.seen(unit)
+        seen = self._view.observed(unit)
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
         has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
         edges, claims = self._view.state.edges, self._view.claims
-        is_awaited = has_run or unit in (claims.due if unit in edges.conflicts else edges.before)
+        is_awaited = has_run or unit in (claims.pending if unit in edges.conflicts else edges.before)
         if is_awaited and seen.is_still and seen.is_called and not self._view.is_exclusive(unit):
             return "activating"
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
@@ -247,7 +251,7 @@ class Reporter:
         is_awaited = row.is_wanted and (
             view.me not in row.observed or self._oneshot_results.untold(unit) is not None
         )
-        if is_awaited and view.seen(unit).is_gone and not view.is_being_started(unit):
+        if is_awaited and view.observed(unit).is_gone and not view.is_being_started(unit):
             self._observe(unit, self._state(unit))
             self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
@@ -260,10 +264,10 @@ class Reporter:
         view, row = self._view, self._view.row(unit)
         if unit in self._observed:
             self._changed[unit] = None  # the log may have forgotten what it was told
-        is_unread = unit not in view.local or view.may_be_starting(unit)
+        is_unread = unit not in view.observed_units or view.may_be_starting(unit)
         if view.me not in row.found or not self.is_complete or is_unread:
             return
-        is_awaited = view.seen(unit).is_gone or row.observed.get(view.me) == UNHEARD
+        is_awaited = view.observed(unit).is_gone or row.observed.get(view.me) == UNHEARD
         if is_awaited and self._observe_at is None:
             self._observe(unit, self._state(unit))
             self._observe_at = Usec(view.now + OBSERVE_USEC)
@@ -271,7 +275,7 @@ class Reporter:
     def _is_news(self, row: Row, active: str) -> bool:
         """Whether the log does not know yet; that a found copy is down it may have known before."""
         me = self._view.me
-        is_unsure = row.unit in self._view.claims.waived or (me in row.found and active in DOWN_STATES)
+        is_unsure = row.unit in self._view.claims.releasing or (me in row.found and active in DOWN_STATES)
         return (
             row.observed.get(me) != active or is_unsure or self._oneshot_results.untold(row.unit) is not None
         )
@@ -285,10 +289,10 @@ class Reporter:
         view = self._view
         if active not in DOWN_STATES:
             return False
-        if is_contested(view, unit) and (unit in view.gates or view.is_in_doubt(unit)):
+        if is_contested(view, unit) and (unit in view.open_gates or view.is_stale(unit)):
             return True
         is_first = view.me not in view.row(unit).observed and not view.is_exclusive(unit)
-        return is_first and view.is_being_started(unit) and not view.seen(unit).job
+        return is_first and view.is_being_started(unit) and not view.observed(unit).job
 
     def tick(self) -> None:
         """Commit the observations that are due."""
@@ -314,7 +318,7 @@ class Reporter:
         if changed:
             self._is_observing = True
             ended = (one.unit for one in changed if one.active in DOWN_STATES)
-            view.claims.waived.update({unit: None for unit in ended if is_contested(view, unit)})
+            view.claims.releasing.update({unit: None for unit in ended if is_contested(view, unit)})
             report = Observe(node=view.me, observations=changed, applied=view.state.applied)
             self._proposals.put(report, self._observed_settled)
 
@@ -324,4 +328,4 @@ class Reporter:
         if change is None:
             self._observe_at = self._observe_at or Usec(self._view.now + OBSERVE_USEC)
         else:
-            self._view.claims.waived.clear()
+            self._view.claims.releasing.clear()

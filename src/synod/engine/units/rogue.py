@@ -43,10 +43,10 @@ class RogueInstances:
         view, row = self._view, self._view.row(unit)
         if seen.is_unclear:
             return
-        if seen.is_down or not view.is_settled or not self._is_known(row):
+        if seen.is_down or not view.is_current or not self._is_known(row):
             self._rogues.pop(unit, None)
         elif view.me in row.found:
-            if view.yields(unit) or self._is_stopped(row):
+            if view.must_stop_for_lease(unit) or self._is_stopped(row):
                 self._stop(unit, seen)
         elif unit not in self._rogues and seen.active != "deactivating" and seen.job not in DOWN_JOBS:
             self._rogues[unit] = None
@@ -61,7 +61,7 @@ class RogueInstances:
         return row.desired is Desired.STOPPED and row.revision > row.found[self._view.me]
 
     def _stop(self, unit: UnitName, seen: LocalUnit) -> None:
-        is_going = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_stopping
+        is_going = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_shutting_down
         if not is_going and unit not in self._view.stop_failed:
             self._view.stop(unit)
 

@@ -33,7 +33,7 @@ class SpecDrift:
         """Take office or leave it: a new leader repeats no alarm that the log has."""
         if is_leading and not self._is_leading:
             self._conflicts = {alarm.unit: alarm.text for _, alarm in self._view.state.alarms}
-            self._view.touch(unit for unit, row in self._view.state.rows.items() if row.found)
+            self._view.enqueue(unit for unit, row in self._view.state.rows.items() if row.found)
         self._is_leading = is_leading
 
     def reconcile(self, unit: UnitName) -> None:

@@ -83,7 +83,7 @@ class CopiesChecker(Checker):
         view = machine.agent.node.view if machine.agent is not None else None
         read = view.specs.get(unit) if view is not None else None
         is_old = read is not None and read.instances != spec.instances
-        if is_old or (view is not None and not view.is_told(unit)):
+        if is_old or (view is not None and not view.is_spec_committed(unit)):
             return  # the annotation was changed a moment ago, while the start was on its way
         if view is None and gates_of(machine.run).get(unit) == EPOCH_NONE:
             return  # and here after the agent was stopped, which had let the unit run everywhere
@@ -137,7 +137,7 @@ class OrderChecker(Checker):
         if machine.agent is not None and not machine.agent.node.log_core.quorate:
             self._alone[machine.name] = self._clock.now
         view = machine.agent.node.view if machine.agent is not None else None
-        if view is not None and view.is_cut_off and any(map(view.yields, machine.specs)):
+        if view is not None and view.is_cut_off and any(map(view.must_stop_for_lease, machine.specs)):
             for other in self._machines:
                 if other != machine.name and other not in view.connected:
                     self._apart[machine.name, other] = self._clock.now
@@ -160,7 +160,7 @@ class OrderChecker(Checker):
         if not spec.is_exclusive and place is not None and place.state is NodeState.FENCED:
             return True  # its lease is over, and what needs none may run on there for ever
         could_not_wait = was_apart + ANSWER_USEC > self._answered[machine.name, unit]
-        return could_not_wait or (node.view.yields(unit) and not is_known)
+        return could_not_wait or (node.view.must_stop_for_lease(unit) and not is_known)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Look for the providers of what starts, and note what crashes."""
@@ -221,7 +221,7 @@ class OrderChecker(Checker):
         if not ends:
             return False
         node = machine.agent.node if machine.agent is not None else None
-        is_cut_off = node is None or not node.log_core.quorate or not node.view.is_settled
+        is_cut_off = node is None or not node.log_core.quorate or not node.view.is_current
         is_just_back = self._alone.get(machine.name, -STILL_USEC) + STILL_USEC > self._clock.now
         return is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now
 
@@ -231,13 +231,13 @@ class OrderChecker(Checker):
         if old != "active" or new == "active":
             return
         if unit not in machine.specs:  # elsewhere it may still be a provider
-            if machine.agent is not None and machine.agent.node.view.yields(unit):
+            if machine.agent is not None and machine.agent.node.view.must_stop_for_lease(unit):
                 self._yielded[unit] = self._clock.now
             return
         if new != "deactivating":
             self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
             return
-        if machine.agent is not None and machine.agent.node.view.yields(unit):
+        if machine.agent is not None and machine.agent.node.view.must_stop_for_lease(unit):
             self._yielded[unit] = self._clock.now
             if any(node == machine.name for node, _ in self._lately_apart()):
                 self._lost[machine.name, unit] = self._clock.now

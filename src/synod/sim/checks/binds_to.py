@@ -70,7 +70,7 @@ class BindsToChecker(Checker):
         name, now, agent = machine.name, self._clock.now, machine.agent
         stood_still = now - self._stepped_at.get(name, now) > STILL_USEC
         self._stepped_at[name] = now
-        if agent is None or not agent.node.log_core.quorate or not agent.node.view.is_settled:
+        if agent is None or not agent.node.log_core.quorate or not agent.node.view.is_current:
             self._knowing_since.pop(name, None)
             return
         if stood_still or name not in self._knowing_since:

@@ -188,7 +188,7 @@ class GrantChecker(Checker):
             agent = machine.agent
             # While a promise was on its way an annotation may have come to limit what runs there: its agent
             # knows, and lights the fuse with the next lease.
-            is_known = agent is not None and not agent.is_frozen and not agent.node.view.is_guarded
+            is_known = agent is not None and not agent.is_frozen and not agent.node.view.is_protected
             if machine.boot == command.boot and self._needs_watchdog(machine) and not is_known:
                 self._check_watchdog(machine, "it is promised")
 
