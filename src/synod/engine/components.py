@@ -112,9 +112,7 @@ class Components:
         )  # fmt: skip
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.departure: Final = self._departure(view, log_core, log)
-        self.reporter: Final = Reporter(
-            view, self.proposals, self.exclusive.per_node.oneshot_results, lease.asked
-        )
+        self.reporter: Final = Reporter(view, self.proposals, self.exclusive.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm)
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)

@@ -143,15 +143,16 @@ class Node:
 
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         """Digest one event and return what is to be done, in this order."""
-        self.view.now = self._components.proposals.now = now
+        self.view.set_time(now)
+        self._components.proposals.set_time(now)
         is_early = self._due is None or now < self._due
         self._digest(event)
         if is_early and events.is_for_the_log(event) and not self._log.drive(self):
-            return self.view.take()
+            return self.view.outbox.take()
         for _ in range(ROUNDS_MAX):
             if not self._advance():
                 self._due = self._components.deadline
-                return self.view.take()
+                return self.view.outbox.take()
         raise AssertionError("the node does not come to rest")
 
     # Events
@@ -213,13 +214,13 @@ class Node:
                 self._see(unit)
             case events.UnitRefreshed(refresh_id=refresh_id, unit=unit):
                 self._see(unit)
-                self.view.refreshed(refresh_id)
+                self.view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit, text=text):
                 self._see(unit)
                 components.stop_failures.job_done(job, result, unit)
-                if self.view.is_automatic_start(job):
+                if self.view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
-                self.view.job_done(job)
+                self.view.jobs.job_done(job)
                 components.watchdog.job_done(job)
                 components.exclusive.job_done(job, result, text, unit.unit)
                 components.mirrors.job_done(job, result)
@@ -228,12 +229,12 @@ class Node:
             case events.SpecsLoaded(specs=specs, units=units):
                 now = {spec.unit: spec for spec in specs}
                 gone = [unit for unit in self.view.specs if unit not in now]
-                self.view.specs = now
+                self.view.set_specs(now)
                 for seen in units:
                     self._see(seen)
-                self.view.are_units_read = True
+                self.view.set_units_read()
                 components.mirrors.reread()
-                self.view.enqueue([*gone, *now, *self.state.rows])
+                self.view.outbox.enqueue([*gone, *now, *self.state.rows])
             case _:
                 assert_never(event)
 
@@ -250,13 +251,13 @@ class Node:
         components = self._components
         match event:
             case events.DevicesLoaded(targets=targets):
-                components.reporter.devices = targets
+                components.reporter.set_devices(targets)
             case events.Forged(text=text):
                 components.rogues.forged(text)
             case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text):
                 components.fencing.reported(order, is_confirmed=is_confirmed, text=text)
             case events.BootOver():
-                self.view.is_booting = False
+                self.view.set_booted()
             case events.ShutdownBegun():
                 components.departure.shutdown_begun()
             case events.RequestReceived(client=client, request=request):
@@ -280,14 +281,14 @@ class Node:
     def _see(self, unit: LocalUnit) -> None:
         was_stopping = self.view.observed(unit.unit).job == "stop"
         self.view.set_observed(unit)
-        is_over = self.view.unmark_if_stopped(unit) and was_stopping and unit.is_up
+        is_over = self.view.jobs.unmark_if_stopped(unit) and was_stopping and unit.is_up
         # While its hold still waits, the job has not failed: it was cancelled.
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
             # Only an agent that is gone can have asked for that: nobody else hears how the job ended.
             self._components.stop_failures.resists(unit.unit)
             self._components.exclusive.per_node.resists(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
-        self.view.enqueue([subject_of(unit.unit)])
+        self.view.outbox.enqueue([subject_of(unit.unit)])
         self._components.barriers.unit_seen()
 
     # One round
@@ -297,7 +298,7 @@ class Node:
         if not self._log.is_idle:
             self._log.drive(self)
             return True
-        if self.view.work_queue:
+        if self.view.outbox.has_work:
             self._reconcile()
             return True
         components = self._components
@@ -307,6 +308,7 @@ class Node:
         components.departure.reconcile()
         components.watchdog.reconcile()
         if components.watchdog.come_back():
+            components.reporter.register_again()
             self._peer_router.greet_anew()
         components.reporter.reconcile()
         components.failure_detector.reconcile()
@@ -315,13 +317,13 @@ class Node:
         components.leader_tasks.plan()
         self._peer_router.greet()
         self._compaction.reconcile(self.log_core.commit_index)
-        return not self._log.is_idle or bool(self.view.work_queue)
+        return not self._log.is_idle or self.view.outbox.has_work
 
     def _reconcile(self) -> None:
         self._components.watchdog.refresh()
-        touched, self.view.work_queue = self.view.work_queue, {}
+        touched = self.view.outbox.take_work()
         edges, components = self.state.edges, self._components
-        components.start_requests.touched.update(touched)
+        components.start_requests.note_changed(touched)
         around = dict(touched)
         for unit in touched:
             components.mirrors.reconcile(unit)
@@ -358,7 +360,8 @@ class Node:
             # Who still waits for it did not see its effect: that is in a snapshot.
             components.proposals.settle(entry.req, None)
             return
-        self.view.has_log, was_replay = True, not self.view.is_registered
+        self.view.set_has_log()
+        was_replay = not self.view.is_registered
         command = decode_command(entry.payload)
         change = self.state.apply(command, entry.index)
         self._compaction.applied(command, change)
@@ -366,16 +369,16 @@ class Node:
             command, SetDesired | Plan | Observe | Release | NoOp
         ):  # those of every start and stop
             components.reporter.compare_again()
-        self.view.enqueue(change.units)
+        self.view.outbox.enqueue(change.units)
         for unit in change.units:
             components.start_requests.grace.meet(unit)
         for name in change.nodes:
-            self.view.enqueue(components.readiness.exports_of(name))
+            self.view.outbox.enqueue(components.readiness.exports_of(name))
             row = self.state.nodes.get(name)
             if row is not None and row.state is NodeState.ONLINE:
                 components.lease.registered(name)
         if self.view.me in change.nodes:
-            self.view.enqueue(self.view.specs)
+            self.view.outbox.enqueue(self.view.specs)
         if isinstance(command, CloseLog) and not change.refusal:
             self._close(entry.index, entry.term)
         self.log_core.is_reluctant = self.view.is_witness
@@ -393,11 +396,12 @@ class Node:
         nothing to start any more, and goes on stopping what it has.
         """
         view, components = self.view, self._components
-        view.enqueue(view.state.rows)
-        view.state = decode_state(snapshot.state, known=view.state.specs)
-        view.enqueue(view.state.rows)
-        view.has_log = True
-        view.is_registered = view.is_registered and (view.is_shutting_down or view.is_leaving)
+        view.outbox.enqueue(view.state.rows)
+        view.set_state(decode_state(snapshot.state, known=view.state.specs))
+        view.outbox.enqueue(view.state.rows)
+        view.set_has_log()
+        if not (view.is_shutting_down or view.is_leaving):
+            components.reporter.register_again()
         self.log_core.is_reluctant = view.is_witness
         self._compaction.installed(snapshot)
         components.reporter.compare_again()
@@ -413,12 +417,12 @@ class Node:
         state, voters = self.state, tuple(self._components.leader_tasks.desired_voters(()))
         image = encode_state(replace(state, successor=""))
         closed = LogClosed(successor=state.successor, index=index, term=term, voters=voters, state=image)
-        self.view.put(closed)
+        self.view.outbox.put(closed)
 
     def log_failed(self, text: str) -> None:
         """Say so, and let this node's exclusive units end in time: it cannot learn what is decided."""
         self.trouble = text
-        self.view.report(MessageId.STORAGE_FAILED, PRIORITY_ERROR, text)
+        self.view.outbox.report(MessageId.STORAGE_FAILED, PRIORITY_ERROR, text)
         self._components.lease.forgo()
 
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
@@ -428,11 +432,14 @@ class Node:
         """
         if self.state.successor:
             leader, is_leading = None, False
-        components = self._components
-        components.leader_tasks.lead(is_leading=is_leading)
-        components.drift.lead(is_leading=is_leading)
+        components, was_leading = self._components, self.view.is_leading
+        self.view.set_leading(is_leading=is_leading)
+        if is_leading and not was_leading:
+            components.leader_tasks.became_leader()
+            components.drift.became_leader()
         components.lease.lead(leader, is_leading=is_leading, confirmed_at=confirmed_at)
-        components.failure_detector.lead(is_leading=is_leading)
+        if not is_leading:
+            components.failure_detector.step_down()
         if leader is not None:
             components.proposals.hurry()
 

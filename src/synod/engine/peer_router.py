@@ -42,35 +42,25 @@ class PeerRouter:
 
     def connected(self, peer: NodeName) -> None:
         """Note a new stream."""
-        self._end_ways(peer)
-        self._view.connected[peer] = None
+        self._forget_greetings(peer)
+        self._components.peers.connected(peer)
         self._components.failure_detector.heard(peer)
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Note that a stream is gone."""
-        self._end_ways(peer)
-        self._view.connected.pop(peer, None)
+        self._forget_greetings(peer)
+        self._components.peers.disconnected(peer)
         self._components.failure_detector.lost(peer, is_silent=is_silent)
         for helper in self._components.failure_detector.connected_peers(peer):
-            self._view.detours.setdefault(peer, {})[helper] = None
+            self._components.peers.add_detour(peer, helper)
         self._components.lease.forget(peer)
         self._components.readiness.lost(peer)
         self._components.peers.reconcile()
         self._log.post(events.PeerLost(peer=peer))
 
-    def _end_ways(self, peer: NodeName) -> None:
-        """Note that nothing goes on as before to a peer, nor by way of it."""
-        self._view.detours.pop(peer, None)
-        for node in list(self._view.detours):
-            self._end_detour(node, peer)
+    def _forget_greetings(self, peer: NodeName) -> None:
+        """Greet again on every route to a peer or through it: messages on them may have been lost."""
         self._greeted = {way: None for way in self._greeted if peer not in way}
-
-    def _end_detour(self, node: NodeName, helper: NodeName) -> None:
-        helpers = self._view.detours.get(node, {})
-        helpers.pop(helper, None)
-        if not helpers:
-            self._view.detours.pop(node, None)
-        self._greeted.pop((helper, node), None)
 
     def greet(self) -> None:
         """Speak by new ways once this node's units are known: silence beats a false "nothing"."""
@@ -94,7 +84,7 @@ class PeerRouter:
                 if target == self._view.me:
                     self._hear_direct(source, inner, by=peer)
                 elif target in self._view.connected and source == peer:
-                    self._view.put(Send(peer=target, message=message))
+                    self._view.outbox.put(Send(peer=target, message=message))
             case _ if isinstance(message, Message):
                 self._log.post(events.Receive(peer=peer, message=message))
             case PrefetchHint():
@@ -147,10 +137,11 @@ class PeerRouter:
 
     def _hear_of_way(self, helper: NodeName, message: Reachability) -> None:
         """Note that a peer's stream to another node is gone, or is a new one."""
-        self._end_detour(message.node, helper)
+        self._components.peers.remove_detour(message.node, helper)
+        self._greeted.pop((helper, message.node), None)
         self._components.readiness.unheard(message.node, by=helper)
         if message.is_heard and message.node != self._view.me and message.node not in self._view.connected:
-            self._view.detours.setdefault(message.node, {})[helper] = None
+            self._components.peers.add_detour(message.node, helper)
 
     def renewed(self, reply: LeaseReply) -> None:
         """Take an answer to this node's own request, from whoever leads."""

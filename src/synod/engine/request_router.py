@@ -290,7 +290,7 @@ class RequestRouter:
         self._proposals.put(command, settled, timeout_usec=TIMEOUT_USEC)
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
-        self._view.put(Reply(client=client, status=status, text=text))
+        self._view.outbox.put(Reply(client=client, status=status, text=text))
 
 
 def _word(request: AttributeRequest | TicketRequest | PauseAll | PropertyRequest | MoveLog) -> Command:

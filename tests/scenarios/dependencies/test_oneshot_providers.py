@@ -228,7 +228,7 @@ def test_a_unit_is_up_for_others_once_what_it_comes_after_is_given_up_again() ->
     world.run_until(lambda: world["a"].services.show(u("app")).active == "activating", "app starts")
     world.systemctl("c", "start", u("tables"))
     world.run(300 * MSEC)
-    node_of(world, "a").view.enqueue([u("app")])  # as any news of web does
+    node_of(world, "a").view.outbox.enqueue([u("app")])  # as any news of web does
     becomes(world, lambda: node_of(world, "b").readiness.is_up(u("app")), "others know that app is up")
 
 

@@ -4,7 +4,7 @@
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.context.view import NodeView
+from synod.engine.context.job_tracker import JobTracker
 from synod.engine.protocol.requests import Drain
 from synod.model.unit_state import bound_of
 from synod.sim.world import Call, World
@@ -208,7 +208,7 @@ def test_what_has_left_a_process_behind_is_stopped_once(monkeypatch: pytest.Monk
     world, call = waiting("binds_to", 1, has_company=True)
     behave(world, "app", linger_usec=2 * SEC)
     behave(world, "db", start_usec=4 * SEC)
-    stops, stop = [], NodeView.stop
-    monkeypatch.setattr(NodeView, "stop", lambda view, unit: stops.append(unit) or stop(view, unit))
+    stops, stop = [], JobTracker.stop
+    monkeypatch.setattr(JobTracker, "stop", lambda jobs, unit: stops.append(unit) or stop(jobs, unit))
     end_db(world, "crash")
     assert (world.wait(call).answer, stops) == ("done", [u("app")])

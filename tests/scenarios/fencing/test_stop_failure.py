@@ -331,7 +331,7 @@ def test_a_hold_that_met_a_closed_gate_is_started_again_when_that_opens() -> Non
     for gates in (opened, opened, {}, opened):
         view.open_gates = gates
         exports.reconcile(db)
-        starts.append(sum(isinstance(effect, RunJob) for effect in view.take()))
+        starts.append(sum(isinstance(effect, RunJob) for effect in view.outbox.take()))
     assert starts == [1, 0, 0, 1]
 
 

@@ -112,11 +112,11 @@ def test_a_word_that_comes_while_the_agent_finds_out_what_has_ended_it_brings_th
     world.run(500 * MSEC)
     world.systemctl("c", "stop", u("web"))
     view = node_of(world, "c").view
-    world.run_until(lambda: view.is_stale(DRAIN), "the agent has heard of the job")
+    world.run_until(lambda: view.jobs.is_stale(DRAIN), "the agent has heard of the job")
     revision = view.row(u("web")).revision
     world.synodctl("a", MoveTo(unit=u("web"), node=NodeName("c")))
     world.run_until(lambda: view.row(u("web")).revision > revision, "the word has come")
-    premise(view.is_stale(DRAIN) or view.is_stale(u("web")), "the log is faster than PID 1")
+    premise(view.jobs.is_stale(DRAIN) or view.jobs.is_stale(u("web")), "the log is faster than PID 1")
     world.run(4 * SEC)
     assert (where(world, "web"), row(world, "web").desired) == ("c", Desired.STARTED)
     assert said(world["c"], MessageId.REQUEST_DROPPED, "web")

@@ -114,7 +114,7 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
     if "failed" in cause:
         view.set_observed(replace(PROVIDER, active="failed"))
     if cause.endswith(("of any unit", "of its provider")):
-        view.stop(u("other" if "any" in cause else "db"))
+        view.jobs.stop(u("other" if "any" in cause else "db"))
     if cause.endswith(("of a mirror", "of its bound target")):
         mirror_stops.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit)
     question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC))
@@ -137,7 +137,7 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
         view.set_observed(replace(BOUND, active="inactive"))
         mirror_stops.job_done(job)
     mirror_stops.stop(u("db"), second(u("db")))
-    view.stop(u("web"))
+    view.jobs.stop(u("web"))
     question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
     assert not StopOrigin(view, mirror_stops).is_first(question)
 
@@ -165,7 +165,7 @@ def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way(has_given_way: b
     assert agent is not None
     question = HoldRequest(unit=u("web"), job="stop", since=Usec(agent.node.view.now - MSEC))
     world.grants.words.stopped[u("web")] = None  # the checker has seen no command
-    agent.node.view.stop(u("web"))
+    agent.node.view.jobs.stop(u("web"))
     if has_given_way:
         agent.step(JobDropped(unit=u("web"), is_late=False))
     agent.ask(question, lambda status, text: None)

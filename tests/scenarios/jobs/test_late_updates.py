@@ -303,7 +303,7 @@ def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> Non
     leftovers.start_ended(WEB.unit)
     leftovers.reconcile(DB.unit)
     view.set_observed(LocalUnit(unit=mirror_of(DB.unit), job="start"))
-    view.refreshed(1)
+    view.jobs.refreshed(1)
     leftovers.reconcile(DB.unit)
     assert [leftovers.take(DB.unit), leftovers.take(DB.unit)] == [True, False]
 

@@ -215,7 +215,7 @@ def test_it_does_not_run_for_a_moment_when_its_provider_is_up_right_after() -> N
     world.run(SEC)
     world["c"].news_usec = SEC
     systemctl(world, "c", "stop", "web")
-    world.run_until(lambda: node_of(world, "c").view.is_stale(u("web")), "the stop is heard of")
+    world.run_until(lambda: node_of(world, "c").view.jobs.is_stale(u("web")), "the stop is heard of")
     assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == ("", 1)
 
 

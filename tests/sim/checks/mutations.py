@@ -194,7 +194,7 @@ def answers_leases_unconfirmed(patch: Patch) -> None:
             if peer == self._view.me:
                 self.hear_reply(LeaseReply(nonce=nonce))
             else:
-                self._view.send(peer, LeaseReply(nonce=nonce))
+                self._view.outbox.send(peer, LeaseReply(nonce=nonce))
 
     patch.setattr(Lease, "_ask_for_confirmation", confirm)
 

@@ -79,8 +79,8 @@ class Departure:
         """Note that the machine is about to go down."""
         if self._view.is_shutting_down:
             return
-        self._view.is_shutting_down = True
-        self._view.enqueue(self._view.specs)
+        self._view.set_shutting_down()
+        self._view.outbox.enqueue(self._view.specs)
         if self._view.is_member:
             self._hand_over()
             # However late it is accepted: while the log calls this node online, it is given units.
@@ -110,16 +110,17 @@ class Departure:
         """Stop this node's units and leave the cluster for good; if forced, without its word."""
         if is_forced:
             self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
-            self._is_forced = self._view.is_leaving = True
-            self._view.enqueue(self._view.specs)
+            self._is_forced = True
+            self._view.set_leaving(is_leaving=True)
+            self._view.outbox.enqueue(self._view.specs)
             return
         if not self._view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
             return
         self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
         if not self._view.is_leaving:
-            self._view.is_leaving = True
-            self._view.enqueue(self._view.specs)
+            self._view.set_leaving(is_leaving=True)
+            self._view.outbox.enqueue(self._view.specs)
             self._say(NodeState.LEAVING, lambda _: None, timeout_usec=LEAVE_USEC)
 
     def reconcile(self) -> None:
@@ -152,7 +153,7 @@ class Departure:
         if self._has_left and (not self._is_voter() or self._is_last()):
             self._has_left = False
             self._end_leave(ExitStatus.SUCCESS, "")
-            self._view.put(Left())
+            self._view.outbox.put(Left())
 
     def _look_forced(self) -> None:
         """Go once nothing exclusive runs here; for the others this node stays what it is."""
@@ -162,11 +163,11 @@ class Departure:
         for unit, spec in view.specs.items():
             seen = view.observed(unit)
             if spec.is_exclusive and not seen.is_down and seen.active != "deactivating" and not seen.job:
-                view.stop(unit)
+                view.jobs.stop(unit)
         if not self._is_holding() and not view.is_watchdog_armed:
             self._is_forced = False
             self._end_leave(ExitStatus.SUCCESS, "")
-            view.put(Left())
+            view.outbox.put(Left())
 
     def _is_last(self) -> bool:
         """Whether all others have left: with this node the cluster ends."""
@@ -222,14 +223,15 @@ class Departure:
                 del self._leaving[client]
                 self._reply(client, ExitStatus.TIMEOUT, self._explain_delay())
         if not self._leaving and self._is_forced:
-            self._is_forced = self._view.is_leaving = False
+            self._is_forced = False
+            self._view.set_leaving(is_leaving=False)
         elif not self._leaving and not self._is_said and self._view.is_leaving:
             self._stay()
 
     def _stay(self) -> None:
         """Take ``leave`` back."""
-        self._view.is_leaving = False
-        self._view.enqueue(self._view.specs)
+        self._view.set_leaving(is_leaving=False)
+        self._view.outbox.enqueue(self._view.specs)
         self._say(NodeState.ONLINE, lambda _: None, timeout_usec=FOR_EVER)
 
     def _explain_delay(self) -> str:
@@ -257,4 +259,4 @@ class Departure:
         self._proposals.put(command, settled, timeout_usec=timeout_usec)
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
-        self._view.put(Reply(client=client, status=status, text=text))
+        self._view.outbox.put(Reply(client=client, status=status, text=text))

@@ -99,7 +99,6 @@ class LeaderTasks:
         self._view = view
         self._proposals = proposals
         self._change = change
-        self.is_leading = False
         self._unplanned: dict[UnitName, None] = {}
         self._is_planning = False
         self._check_at: Usec | None = None
@@ -109,19 +108,17 @@ class LeaderTasks:
     @property
     def deadline(self) -> Usec | None:
         """When to look again."""
-        return self._check_at if self.is_leading else None
+        return self._check_at if self._view.is_leading else None
 
-    def lead(self, *, is_leading: bool) -> None:
-        """Take office or leave it; everything is planned anew by a new leader."""
-        if is_leading and not self.is_leading:
-            self._expiry = Expiry(self._view, self._proposals)
-            self._unplanned = dict.fromkeys(self._view.state.rows)
-            self._check_at = self._view.now
-        self.is_leading = is_leading
+    def became_leader(self) -> None:
+        """Plan every unit again, and restart all expiry timers."""
+        self._expiry = Expiry(self._view, self._proposals)
+        self._unplanned = dict.fromkeys(self._view.state.rows)
+        self._check_at = self._view.now
 
     def note(self, change: Change) -> None:
         """Note what an applied entry touched."""
-        if not self.is_leading:
+        if not self._view.is_leading:
             return
         if self._check_at is None:
             self._check_at = Usec(self._view.now + CHECK_USEC)
@@ -129,7 +126,7 @@ class LeaderTasks:
 
     def plan(self) -> None:
         """Propose what follows from the state; one plan at a time."""
-        if not self.is_leading or self._is_planning or not self._unplanned:
+        if not self._view.is_leading or self._is_planning or not self._unplanned:
             return
         units, self._unplanned = self._unplanned, {}
         draft = plan(self._view.state, concerned(self._view.state, units))
@@ -148,7 +145,7 @@ class LeaderTasks:
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
     ) -> None:
         """Look at members and expiries when it is time."""
-        if not self.is_leading or self._check_at is None or self._check_at > self._view.now:
+        if not self._view.is_leading or self._check_at is None or self._check_at > self._view.now:
             return
         self._expiry.reconcile()
         self._match_members(voters, learners, lag)

@@ -65,7 +65,6 @@ class LogAdapter:
         self._view = view
         self._log_core = log_core
         self._inbox: list[events.Event] = []
-        self.is_leading = False
         self._gave_way_at = Usec(-GIVE_WAY_USEC)
 
     @property
@@ -112,13 +111,16 @@ class LogAdapter:
     def hand_over(self) -> None:
         """Give leadership to a node that can be reached, before this one goes."""
         successors = [name for name in self._candidates if name in self._view.connected]
-        if self.is_leading and successors:
+        if self._log_core.role is effects.Role.LEADER and successors:
             successor = max(successors, key=self._fitness)
             self.post(events.TransferLeadership(to=successor))
 
     def give_way(self) -> None:
         """Let a node lead that runs units, if one can: a witness only fills in (safety rule 7.4)."""
-        if not self.is_leading or self._gave_way_at + GIVE_WAY_USEC > self._view.now:
+        if (
+            self._log_core.role is not effects.Role.LEADER
+            or self._gave_way_at + GIVE_WAY_USEC > self._view.now
+        ):
             return
         fit = [name for name in self._candidates if self._may_lead(name) and self.lag(name) == 0]
         if fit:
@@ -175,20 +177,20 @@ class LogAdapter:
     def _pass_on(self, effect: effects.Effect, consumer: Consumer) -> None:
         match effect:
             case effects.Send(peer=peer, message=AppendEntries() as message):
-                self._view.replicate(peer, message, is_notice=effect.can_wait)
+                self._view.outbox.replicate(peer, message, is_notice=effect.can_wait)
             case effects.Send(peer=peer, message=message):
-                self._view.put(Send(peer=peer, message=message))
+                self._view.outbox.put(Send(peer=peer, message=message))
             case effects.Persist() | effects.Ask():
-                self._view.put(effect)
+                self._view.outbox.put(effect)
             case effects.Committed():
                 consumer.applied(effect)
             case effects.Install():
                 consumer.installed(effect)
             case effects.RoleChanged(role=role, leader=leader, confirmed_at=confirmed_at):
-                self.is_leading = role is effects.Role.LEADER
-                consumer.leader_changed(leader, is_leading=self.is_leading, confirmed_at=confirmed_at)
+                is_leading = role is effects.Role.LEADER
+                consumer.leader_changed(leader, is_leading=is_leading, confirmed_at=confirmed_at)
             case effects.ReadReady(token=token):
-                consumer.confirmed(token, is_leading=self.is_leading)
+                consumer.confirmed(token, is_leading=self._view.is_leading)
             case effects.ReadFailed(token=token):
                 consumer.confirmed(token, is_leading=False)
             case effects.StorageFailed(reason=reason) if reason:
@@ -200,10 +202,10 @@ class LogAdapter:
         match effect:
             case effects.QuorumLost():
                 text = "This node is cut off from any majority of voters."
-                self._view.report(MessageId.QUORUM_LOST, PRIORITY_WARNING, text)
+                self._view.outbox.report(MessageId.QUORUM_LOST, PRIORITY_WARNING, text)
             case effects.QuorumRegained():
                 text = "A majority of voters answers."
-                self._view.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
+                self._view.outbox.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
             case _:
                 pass  # proposals are repeated whatever became of one attempt; so are changes of members
 

@@ -11,12 +11,42 @@ from synod.model.commands import NodeState
 
 
 class Peers:
-    """The streams that were asked for."""
+    """The streams that this node has requested, the connected peers, and the routes through relays."""
 
     def __init__(self, view: NodeView, suspicions: Suspicions) -> None:
         self._view = view
         self._suspicions = suspicions
         self._links: dict[NodeName, tuple[str, int, str]] = {}
+        self._connected: dict[NodeName, None] = {}
+        self._detours: dict[NodeName, dict[NodeName, None]] = {}
+        view.share_peers(self._connected, self._detours)
+
+    def connected(self, peer: NodeName) -> None:
+        """Record a new stream to a peer."""
+        self._remove_detours(peer)
+        self._connected[peer] = None
+
+    def disconnected(self, peer: NodeName) -> None:
+        """Record that the stream to a peer has ended."""
+        self._remove_detours(peer)
+        self._connected.pop(peer, None)
+
+    def add_detour(self, node: NodeName, relay: NodeName) -> None:
+        """Record that a node without a stream to this node can be reached through a peer."""
+        self._detours.setdefault(node, {})[relay] = None
+
+    def remove_detour(self, node: NodeName, relay: NodeName) -> None:
+        """Forget the route to a node through a peer, if there is such a route."""
+        relays = self._detours.get(node, {})
+        relays.pop(relay, None)
+        if not relays:
+            self._detours.pop(node, None)
+
+    def _remove_detours(self, peer: NodeName) -> None:
+        """Forget all routes to a peer and through it."""
+        self._detours.pop(peer, None)
+        for node in list(self._detours):
+            self.remove_detour(node, peer)
 
     def replayed(self) -> None:
         """Ask for every stream anew, and for none that only the past knew: now the state is today's."""
@@ -46,9 +76,9 @@ class Peers:
             if self._links.get(name) != link and not (is_replay and name in self._links):
                 self._links[name] = link
                 address, port, fingerprint = link
-                view.put(Connect(peer=name, address=address, port=port, fingerprint=fingerprint))
+                view.outbox.put(Connect(peer=name, address=address, port=port, fingerprint=fingerprint))
 
     def _drop(self, names: Iterable[NodeName]) -> None:
         for name in names:
             self._suspicions.forget(name)
-            self._view.put(Disconnect(peer=name))
+            self._view.outbox.put(Disconnect(peer=name))

@@ -45,7 +45,11 @@ class Proposals:
         self._waiting: dict[int, _Waiting] = {}
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The last wish on each unit, with its number."""
-        self.now = Usec(0)
+        self._now = Usec(0)
+
+    def set_time(self, now: Usec) -> None:
+        """Set the monotonic time of the current step."""
+        self._now = now
 
     @property
     def deadline(self) -> Usec | None:
@@ -71,7 +75,7 @@ class Proposals:
             self._desired[command.unit] = (self._sequence, command.desired)
         payload = encode_command(command)
         self._waiting[self._sequence] = _Waiting(
-            payload, settled, Usec(self.now + timeout_usec), Usec(self.now + RETRY_USEC)
+            payload, settled, Usec(self._now + timeout_usec), Usec(self._now + RETRY_USEC)
         )
         self._send(self._sequence, payload)
         return self._sequence
@@ -90,17 +94,17 @@ class Proposals:
     def tick(self) -> None:
         """Repeat and expire what is due."""
         for sequence, one in list(self._waiting.items()):
-            if one.deadline <= self.now:
+            if one.deadline <= self._now:
                 del self._waiting[sequence]
                 one.settled(None)
-            elif one.retry_at <= self.now:
-                one.retry_at = Usec(self.now + RETRY_USEC)
+            elif one.retry_at <= self._now:
+                one.retry_at = Usec(self._now + RETRY_USEC)
                 self._send(sequence, one.payload)
 
     def hurry(self) -> None:
         """Repeat everything at the next tick: there is a new leader."""
         for one in self._waiting.values():
-            one.retry_at = self.now
+            one.retry_at = self._now
 
     def _send(self, sequence: int, payload: bytes) -> None:
         self._propose(ReqId(client=self._client, boot=self._boot, seq=sequence), payload)

@@ -30,4 +30,4 @@ class SavedStates:
         """Replace a unit's memo."""
         if saved_state != self.of(unit):
             self.kept[unit] = saved_state
-            self._view.put(WriteSavedState(unit=unit, saved_state=saved_state))
+            self._view.outbox.put(WriteSavedState(unit=unit, saved_state=saved_state))

@@ -1,33 +1,20 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the parts of a node share: who it is, what it knows, and the effects that pile up during one step."""
+"""The state that all components of a node can read: identity, clock, replicated state and local units.
 
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+Every field has one owner, and no other component writes it. The owner of a value changes it with a ``set_``
+method. The owner of a table keeps the table, and passes a read-only reference to a ``share_`` method once.
+tests/test_ownership.py checks that only one module calls each of these methods.
+
+Components act through ``NodeView.outbox`` and ``NodeView.jobs``.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
-from synod.base.messages import MessageId
 from synod.base.usec import Usec
-from synod.engine.protocol.effects import (
-    Effect,
-    MarkStop,
-    RefreshUnit,
-    RemoveGrant,
-    Report,
-    RunJob,
-    Send,
-    UnmarkStop,
-)
-from synod.engine.protocol.messages import (
-    Barrier,
-    BarrierDone,
-    Direct,
-    Passable,
-    Relay,
-    RemoteJob,
-    RemoteJobDone,
-)
-from synod.log.protocol.messages import AppendEntries
+from synod.engine.context.job_tracker import JobTracker
+from synod.engine.context.outbox import Outbox
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
@@ -36,27 +23,13 @@ from synod.model.transaction import holder
 from synod.model.unit_state import LocalUnit, hold_of
 
 NO_UNIT: Final = UnitName("")
-"""Of alarms that are about a node."""
+"""The unit name in an alarm that is about a node."""
 EPOCH_NONE: Final = Epoch(0)
-"""Epoch of a unit that needs no grant (Instances=all)."""
-
-
-@dataclass(frozen=True, slots=True)
-class Claims:
-    """What the log does not know of this node's instances; the first two: of those with rivals."""
-
-    pending: dict[UnitName, None] = field(default_factory=dict)
-    """Starts that wait for nothing else."""
-    releasing: dict[UnitName, None] = field(default_factory=dict)
-    """Ends that were reported, with no answer so far."""
-    overridden: dict[UnitName, list[tuple[UnitName, int]]] = field(default_factory=dict)
-    """Those that somebody has started while the log held them, with the items of Row.held then."""
-    requested_stops: dict[UnitName, None] = field(default_factory=dict)
-    """Those that go down for the log's own word, until their stop job has ended."""
+"""The epoch of a per-node unit (Instances=all), which needs no grant."""
 
 
 class NodeView:
-    """The facts of one node, and the tray for its effects."""
+    """One node's knowledge of itself and of the cluster."""
 
     def __init__(
         self,
@@ -68,240 +41,178 @@ class NodeView:
         has_log: bool = True,
         stops: tuple[UnitName, ...] = (),
     ) -> None:
+        """``stops`` are the stop marks that an earlier agent of this boot left behind."""
         self.me: Final = me
         self.boot = boot
-        """This node's incarnation; a node that was fenced becomes a new one."""
+        """This node's incarnation. A node that was fenced returns as a new incarnation."""
         self.agent: Final = agent
-        self.state, self.observed_units = ClusterState(), dict[UnitName, LocalUnit]()
-        self.live_units, self.stopping_units = dict[UnitName, None](), dict[UnitName, None]()
-        """Those of them of which something runs, and those that have a stop job."""
-        self.specs: dict[UnitName, UnitSpec] = {}
-        """This node's own annotations, adopted or not."""
-        self.connected: dict[NodeName, None] = {}
-        self.detours: dict[NodeName, dict[NodeName, None]] = {}
-        """Nodes to which there is no stream, with the peers that have one to them."""
-        self.is_booting, self.is_shutting_down = is_booting, False
-        self.is_registered = False
-        """Whether the log has this agent's own entry: from then on the state is not a replay of the past."""
-        self.are_units_read = False
-        """Whether PID 1 was asked for this node's annotations and units, since when it reports changes."""
+        self.outbox: Final = Outbox(me)
+        self.jobs: Final = JobTracker(self.outbox, stops, lambda: self.now, self.observed)
+
+        self.now = Usec(0)
+        self.state = ClusterState()
         self.has_log = has_log
-        """Whether there is a cluster whose state will come out of the log."""
-        self.may_open = False
-        """Whether gates of exclusive units may open: the lease is fresh, its fuse burns."""
-        self.is_cut_off = self.must_yield = False
-        """Whether the lease is running out, and whether exclusive units have to stop: the fuse as well."""
-        self.is_protected = True
-        """Whether no exclusive unit runs here, or the fuse burns: only then may one be promised."""
-        self.is_announcing_watchdog = False
-        """Whether the word that this node has a fuse is on its way into the log."""
-        self.is_watchdog_armed = False
-        """Whether the fuse burns, or is being lit: without renewals this machine is reset."""
-        self.is_self_fencing = False
-        """Whether this machine is to be reset by its fuse, for something that only a reset ends."""
-        self.claims: Final = Claims()
-        self.stop_failed: dict[UnitName, None] = {}
-        """Units that ran on after a stop job lately: another one waits for a while."""
-        self.is_leaving = False
-        """``synodctl leave`` was said: nothing is started here any more."""
-        self.now, self.work_queue = Usec(0), dict[UnitName, None]()
-        self.open_gates: dict[UnitName, Epoch] = {}
-        """Units whose gate is open, under which grant."""
-        self.past_gate: dict[UnitName, None] = {}
-        """Units whose start has passed its gate and has yet to begin."""
-        self._stale: dict[UnitName, int] = {}
-        """Units whose gate was closed, or that were in doubt, with the look that is awaited."""
-        self._outbox: list[Effect] = []
-        self._notices: dict[NodeName, int] = {}
-        """Where on the tray the mere news of a commit lies, for each peer."""
-        self._refreshes = self._jobs = 0
-        self._starts, self._automatic, self._stops = (dict[int, UnitName]() for _ in range(3))
-        self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
-        """Units whose stop is the cluster's own doing, and nobody's wish; since when, the oldest first."""
+        """Whether this node belongs to a cluster, so that a log will deliver the state."""
+        self.is_leading = False
+        """Whether this node is the leader of a log that has not been closed."""
+        self.is_booting = is_booting
+        self.specs: Mapping[UnitName, UnitSpec] = {}
+        """This node's own annotations, adopted or not."""
+        self.are_units_read = False
+        """Whether the annotations and units were read from PID 1, which reports changes from then on."""
+        self._observed: Final[dict[UnitName, LocalUnit]] = {}
+        self._live: Final[dict[UnitName, None]] = {}
+        self._stopping: Final[dict[UnitName, None]] = {}
+        self.observed_units: Final[Mapping[UnitName, LocalUnit]] = self._observed
+        self.live_units: Final[Mapping[UnitName, None]] = self._live
+        """The observed units that are not down, or still have processes."""
+        self.stopping_units: Final[Mapping[UnitName, None]] = self._stopping
+        """The observed units that have a stop job."""
 
-    # Effects
+        # The setters and share methods below describe these fields and name their owners.
+        self.is_registered = self.is_announcing_watchdog = False
+        self.may_open = self.is_cut_off = self.must_yield = False
+        self.is_watchdog_armed, self.is_protected = False, True
+        self.is_self_fencing = self.is_shutting_down = self.is_leaving = False
+        self.connected: Mapping[NodeName, None] = {}
+        self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
+        self.stop_failed: Mapping[UnitName, None] = {}
+        self.open_gates: Mapping[UnitName, Epoch] = {}
+        self.past_gate: Mapping[UnitName, object] = {}
+        self.releasing_claims: Mapping[UnitName, None] = {}
+        self._overridden: Mapping[UnitName, Sequence[tuple[UnitName, int]]] = {}
 
-    def put(self, effect: Effect) -> None:
-        """Add an effect of this step."""
-        self._outbox.append(effect)
+    # Owned by Node
 
-    def replicate(self, peer: NodeName, message: AppendEntries, *, is_notice: bool) -> None:
-        """Send entries; they take the place of the mere news of a commit, which they carry as well."""
-        place = self._notices.pop(peer, len(self._outbox))
-        self._outbox[place : place + 1] = [Send(peer=peer, message=message)]
-        if is_notice:
-            self._notices[peer] = place
+    def set_time(self, now: Usec) -> None:
+        """Set the monotonic time of the current step."""
+        self.now = now
 
-    def take(self) -> tuple[Effect, ...]:
-        """Empty the tray."""
-        effects, self._outbox, self._notices = tuple(self._outbox), [], {}
-        return effects
+    def set_state(self, state: ClusterState) -> None:
+        """Replace the replicated state with the state from a snapshot."""
+        self.state = state
 
-    def run(self, verb: str, unit: UnitName, *, is_ordered: bool = False) -> int:
-        """Ask for a job and return its number; an ordered one is somebody's command (synodctl restart)."""
-        self._jobs += 1
-        if verb != "stop":
-            self._starts[self._jobs] = unit
-        if verb != "stop" and not is_ordered:
-            self._automatic[self._jobs] = unit
-        self.put(RunJob(job=self._jobs, verb=verb, unit=unit))
-        return self._jobs
+    def set_has_log(self) -> None:
+        """Record that the log has delivered an entry or a snapshot."""
+        self.has_log = True
 
-    def stop(self, unit: UnitName) -> int:
-        """Ask for a stop job of an annotated unit that is nobody's wish, and return its number."""
-        if unit not in self._stop_marks:
-            self._stop_marks[unit] = self.now
-            self.put(MarkStop(unit=unit))
-            self.enqueue([unit])
-        job = self.run("stop", unit)
-        self._stops[job] = unit
-        return job
+    def set_leading(self, *, is_leading: bool) -> None:
+        """Record whether this node is the leader."""
+        self.is_leading = is_leading
 
-    def job_done(self, job: int) -> None:
-        """Note that a job ended."""
-        self._starts.pop(job, None)
-        self._automatic.pop(job, None)
-        unit = self._stops.pop(job, None)
-        if unit is not None:
-            self.unmark_if_stopped(self.observed(unit))
+    def set_booted(self) -> None:
+        """Record that the machine has finished booting."""
+        self.is_booting = False
 
-    def is_automatic_start(self, job: int) -> bool:
-        """Whether a job that has not ended may start a unit, and is nobody's command."""
-        return job in self._automatic
+    def set_specs(self, specs: Mapping[UnitName, UnitSpec]) -> None:
+        """Replace this node's annotations."""
+        self.specs = specs
 
-    def is_stop(self, job: int) -> bool:
-        """Whether a job that has not ended is a stop of an annotated unit."""
-        return job in self._stops
-
-    def unmark_if_stopped(self, unit: LocalUnit) -> bool:
-        """Return whether the last stop job that this node's agents asked for has just ended."""
-        name = unit.unit
-        is_over = not unit.is_unclear and unit.job != "stop"
-        if not is_over or name not in self._stop_marks or name in self._stops.values():
-            return False
-        del self._stop_marks[name]
-        self.put(UnmarkStop(unit=name))
-        return True
-
-    def is_own_stop(self, unit: UnitName) -> bool:
-        """Whether a unit's stop job is this node's own, or that of its agent before this one."""
-        return unit in self._stop_marks
-
-    @property
-    def stopping_since(self) -> Usec | None:
-        """When the oldest of those was asked for; 0 for one of an earlier agent, None without any."""
-        return next(iter(self._stop_marks.values()), None)
-
-    def report(self, message_id: MessageId, priority: int, text: str, unit: UnitName | None = None) -> None:
-        """Write a journal record."""
-        self.put(Report(message_id=message_id, priority=priority, text=text, unit=unit))
-
-    def send(self, peer: NodeName, message: Direct) -> None:
-        """Send directly, or through another node when there is no stream but the message must arrive."""
-        if peer in self.connected or not isinstance(
-            message, Barrier | BarrierDone | RemoteJob | RemoteJobDone
-        ):
-            self.put(Send(peer=peer, message=message))
-            return
-        for helper in sorted(self.connected):
-            self.send_via(helper, peer, message)
-
-    def send_via(self, helper: NodeName, peer: NodeName, message: Passable) -> None:
-        """Send by one of the ``ways``."""
-        is_direct = helper == peer
-        self.put(
-            Send(
-                peer=helper,
-                message=message if is_direct else Relay(source=self.me, target=peer, message=message),
-            )
-        )
-
-    # Facts
-
-    @property
-    def routes(self) -> list[tuple[NodeName, NodeName]]:
-        """List who passes a message on, and to whom; a peer with a stream takes its own."""
-        detours = [(helper, node) for node, helpers in self.detours.items() for helper in helpers]
-        return [*((peer, peer) for peer in self.connected), *detours]
-
-    def is_reachable(self, node: NodeName) -> bool:
-        """Whether a node can be reached, by whichever way."""
-        return node == self.me or node in self.connected or node in self.detours
-
-    def close_gate(self, unit: UnitName) -> None:
-        """Close the gate of a unit.
-
-        A start that has passed it shows in whatever is read of the unit from now on: PID 1 looks at the
-        conditions and changes the state at once.
-        """
-        self.put(RemoveGrant(unit=unit))
-        self.invalidate(unit)
-
-    def invalidate(self, unit: UnitName) -> None:
-        """Have a unit read anew: what is known of it may be older than this step."""
-        self._refreshes += 1
-        self._stale[unit] = self._refreshes
-        self.put(RefreshUnit(refresh_id=self._refreshes, unit=unit))
+    def set_units_read(self) -> None:
+        """Record that the state of every annotated unit has been observed."""
+        self.are_units_read = True
 
     def set_observed(self, unit: LocalUnit) -> None:
-        """Take what PID 1 says of a unit."""
-        self.observed_units[unit.unit] = unit
+        """Record the state of a unit as PID 1 reported it."""
+        self._observed[unit.unit] = unit
         if unit.is_still:
-            self.live_units.pop(unit.unit, None)
+            self._live.pop(unit.unit, None)
         else:
-            self.live_units[unit.unit] = None
+            self._live[unit.unit] = None
         if unit.job == "stop":
-            self.stopping_units[unit.unit] = None
+            self._stopping[unit.unit] = None
         else:
-            self.stopping_units.pop(unit.unit, None)
+            self._stopping.pop(unit.unit, None)
 
-    def refreshed(self, refresh_id: int) -> None:
-        """Note that a unit was read since it came into doubt, unless it has come into doubt again."""
-        for unit in [unit for unit, number in self._stale.items() if number == refresh_id]:
-            del self._stale[unit]
-            self.enqueue([unit])
+    # Owned by fencing/watchdog.py
 
-    def is_stale(self, unit: UnitName) -> bool:
-        """Whether a start may have passed the gate, or a new one be there, that has not shown yet."""
-        return unit in self._stale
+    def set_incarnation(self, boot: str) -> None:
+        """Continue as a new incarnation after this node was fenced."""
+        self.boot = boot
 
-    @property
-    def may_run_exclusive(self) -> bool:
-        """Whether something may run of an exclusive unit that is annotated here; asked in every step."""
-        return self._has_exclusive(self.live_units) or self._has_exclusive(self._stale)
+    def set_lease(self, *, may_open: bool, is_cut_off: bool, must_yield: bool) -> None:
+        """Record what the lease permits.
 
-    def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
-        return any(unit in self.specs and self.is_exclusive(unit) for unit in units)
+        ``may_open``: gates of exclusive units may open; the lease is fresh and any needed watchdog is armed.
+        ``is_cut_off``: the lease is expiring.
+        ``must_yield``: the lease is expiring and the watchdog will fire, so exclusive units must stop.
+        """
+        self.may_open, self.is_cut_off, self.must_yield = may_open, is_cut_off, must_yield
 
-    @property
-    def has_stale(self) -> bool:
-        """Whether any unit is in doubt."""
-        return bool(self._stale)
+    def set_watchdog(self, *, is_armed: bool, is_protected: bool) -> None:
+        """Record the state of the watchdog.
 
-    def may_be_starting(self, unit: UnitName) -> bool:
-        """Whether a unit that is seen to be down may be on its way up."""
-        return unit in self.open_gates or self.is_stale(unit) or self.is_being_started(unit)
+        ``is_armed``: it is armed or being armed, so the machine resets unless the lease is renewed.
+        ``is_protected``: it covers the lease, or no exclusive unit runs here. Only then may this node
+        announce a watchdog in the log.
+        """
+        self.is_watchdog_armed, self.is_protected = is_armed, is_protected
 
-    def is_being_started(self, unit: UnitName) -> bool:
-        """Whether this node has asked for a start of the unit that has not ended."""
-        return unit in self._starts.values()
+    # Owned by fencing/stop_failure.py
 
-    def is_started_automatically(self, unit: UnitName) -> bool:
-        """Whether such a start is nobody's command, so that it pulls nothing in."""
-        return unit in self._automatic.values()
+    def set_self_fencing(self, *, is_self_fencing: bool) -> None:
+        """Record whether the watchdog must reset this machine because a unit cannot be stopped."""
+        self.is_self_fencing = is_self_fencing
 
-    def is_being_stopped(self, unit: UnitName) -> bool:
-        """Whether this node has asked for a stop of the unit that has not ended."""
-        return unit in self._stops.values()
+    def share_stop_failed(self, units: Mapping[UnitName, None]) -> None:
+        """Publish the units that recently kept running after a stop job; their next stop is delayed."""
+        self.stop_failed = units
 
-    def enqueue(self, units: Iterable[UnitName]) -> None:
-        """Note units that have to be looked at before this step ends."""
-        for unit in units:
-            self.work_queue[unit] = None
+    # Owned by cluster/departure.py
+
+    def set_shutting_down(self) -> None:
+        """Record that the machine is shutting down."""
+        self.is_shutting_down = True
+
+    def set_leaving(self, *, is_leaving: bool) -> None:
+        """Record whether ``synodctl leave`` is in progress, during which no unit starts here."""
+        self.is_leaving = is_leaving
+
+    # Owned by cluster/peers.py
+
+    def share_peers(
+        self, connected: Mapping[NodeName, None], detours: Mapping[NodeName, Mapping[NodeName, None]]
+    ) -> None:
+        """Publish the connected peers, and for each other node the peers that are connected to it."""
+        self.connected, self.detours = connected, detours
+        self.outbox.share_connected(connected)
+
+    # Owned by units/reporter.py
+
+    def set_registered(self, *, is_registered: bool) -> None:
+        """Record whether this agent's registration was applied. Until then the log is being replayed."""
+        self.is_registered = is_registered
+
+    def set_announcing_watchdog(self, *, is_announcing: bool) -> None:
+        """Record whether an entry that announces this node's watchdog is proposed and not yet applied."""
+        self.is_announcing_watchdog = is_announcing
+
+    def share_releasing_claims(self, units: Mapping[UnitName, None]) -> None:
+        """Publish the per-node units with Conflicts= whose end is reported but not yet committed."""
+        self.releasing_claims = units
+
+    # Owned by units/gates.py, units/per_node.py and jobs/cancel.py, in this order
+
+    def share_open_gates(self, gates: Mapping[UnitName, Epoch]) -> None:
+        """Publish the units whose gate is open, each with the epoch of its grant."""
+        self.open_gates = gates
+
+    def share_overridden(self, units: Mapping[UnitName, Sequence[tuple[UnitName, int]]]) -> None:
+        """Publish the instances that an administrator started while the log kept them stopped.
+
+        Each has the (unit, log index) pairs that kept it stopped at that time.
+        """
+        self._overridden = units
+
+    def share_past_gate(self, units: Mapping[UnitName, object]) -> None:
+        """Publish the units whose start job has passed the gate but has not begun."""
+        self.past_gate = units
+
+    # This node
 
     @property
     def is_member(self) -> bool:
-        """Whether the log says that this node belongs to the cluster."""
+        """Whether the log lists this node as a member."""
         return self.me in self.state.nodes
 
     @property
@@ -312,7 +223,7 @@ class NodeView:
 
     @property
     def is_current(self) -> bool:
-        """Whether the state is of today and knows this incarnation, so that this node's grants count."""
+        """Whether the replay is over and the log lists this incarnation, so that its grants are valid."""
         row = self.state.nodes.get(self.me)
         return (
             self.is_registered
@@ -323,7 +234,7 @@ class NodeView:
 
     @property
     def is_fenceable(self) -> bool:
-        """Whether a fence device for this node takes the place of its fuse; asked in every step."""
+        """Whether another node's fence device replaces this node's watchdog. Evaluated in every step."""
         if self.is_self_fencing:
             return False
         for name, row in self.state.nodes.items():
@@ -333,55 +244,83 @@ class NodeView:
 
     @property
     def is_departure_committed(self) -> bool:
-        """Whether the log knows that this node is about to go, so that it gives it nothing any more."""
+        """Whether the log records that this node is leaving, so that it receives no new grants."""
         row = self.state.nodes.get(self.me)
         return row is None or row.state is NodeState.LEAVING
 
     @property
     def can_classify_stops(self) -> bool:
-        """Whether a stop can be told from a wish now, and its dependents are known.
+        """Whether this node knows enough to find the cause of a stop job and the unit's dependents.
 
-        A node without a log has no cluster to know.
+        Always true without a log, because there is no cluster state to wait for.
         """
         return not self.has_log or (self.is_current and self.are_units_read)
 
+    # Peers
+
+    @property
+    def routes(self) -> list[tuple[NodeName, NodeName]]:
+        """All (relay, destination) pairs; a connected peer is its own relay."""
+        detours = [(relay, node) for node, relays in self.detours.items() for relay in relays]
+        return [*((peer, peer) for peer in self.connected), *detours]
+
+    def is_reachable(self, node: NodeName) -> bool:
+        """Whether a node is this node, is connected, or can be reached through a relay."""
+        return node == self.me or node in self.connected or node in self.detours
+
+    # Units in the log
+
     def row(self, unit: UnitName) -> Row:
-        """Return the unit's row, or an empty one."""
+        """Return the unit's row, or an empty row if the log has none."""
         return self.state.rows.get(unit) or Row(unit=unit)
 
     def spec(self, unit: UnitName) -> UnitSpec | None:
-        """Return the annotation that counts: the adopted one, else this node's own."""
+        """Return the effective annotation: the adopted annotation if there is any, else this node's."""
         return self.row(unit).spec or self.specs.get(unit)
 
+    def is_exclusive(self, unit: UnitName) -> bool:
+        """Whether the effective annotation or this node's annotation makes the unit exclusive."""
+        own, spec = self.specs.get(unit), self.spec(unit)
+        return (spec is not None and spec.is_exclusive) or (own is not None and own.is_exclusive)
+
+    def is_spec_committed(self, unit: UnitName) -> bool:
+        """Whether the log has this node's current annotation of the unit, which may allow fewer copies."""
+        own, text = self.specs.get(unit), self.row(unit).reports.get(self.me, "")
+        return own is None or self.state.specs.is_same(text, own)
+
+    def grant(self, unit: UnitName) -> Grant | None:
+        """Return the grant that this incarnation of the node holds for the unit."""
+        return self.row(unit).grant_on(self.me) if self.is_current else None
+
     def stopped_with(self, unit: UnitName) -> UnitName | None:
-        """Name a unit with which one went down, unless somebody has started this node's instance since."""
-        return holder(self.state.rows, unit, self.claims.overridden.get(unit, ()))
+        """Return a unit whose stop keeps this unit down, unless the local instance was started since."""
+        return holder(self.state.rows, unit, self._overridden.get(unit, ()))
 
     def must_stop_for_lease(self, unit: UnitName) -> bool:
-        """Whether a unit has to stop for want of the quorum: others may take it over, or it says so."""
+        """Whether the expiring lease stops the unit: others may take it over, or its annotation says so."""
         if self.must_yield or not self.is_cut_off:
             return self.must_yield
         spec = self.spec(unit)
         return spec is not None and spec.stops_without_quorum
 
-    def is_exclusive(self, unit: UnitName) -> bool:
-        """Whether a unit is so by the annotation that counts, or by this node's own."""
-        own, spec = self.specs.get(unit), self.spec(unit)
-        return (spec is not None and spec.is_exclusive) or (own is not None and own.is_exclusive)
-
-    def grant(self, unit: UnitName) -> Grant | None:
-        """Return this node's grant of its present incarnation."""
-        return self.row(unit).grant_on(self.me) if self.is_current else None
+    # Units on this node
 
     def observed(self, unit: UnitName) -> LocalUnit:
         """Return the unit as PID 1 last reported it."""
-        return self.observed_units.get(unit) or LocalUnit(unit=unit)
+        return self._observed.get(unit) or LocalUnit(unit=unit)
 
-    def is_spec_committed(self, unit: UnitName) -> bool:
-        """Whether the log has this node's annotation of a unit, which may allow fewer copies than before."""
-        own, text = self.specs.get(unit), self.row(unit).reports.get(self.me, "")
-        return own is None or self.state.specs.is_same(text, own)
+    def may_be_starting(self, unit: UnitName) -> bool:
+        """Whether a unit that was observed to be down may be starting by now."""
+        return unit in self.open_gates or self.jobs.is_stale(unit) or self.jobs.is_being_started(unit)
 
     def is_without_hold(self, unit: UnitName) -> bool:
-        """Whether a unit has come up when its gate was closed already: its hold waits for the gate."""
+        """Whether the unit came up after its gate had closed, so that its hold still waits for the gate."""
         return self.observed(unit).is_up and self.observed(hold_of(unit)).is_down
+
+    @property
+    def may_run_exclusive(self) -> bool:
+        """Whether an exclusive unit that is annotated here may be running. Evaluated in every step."""
+        return self._has_exclusive(self._live) or self._has_exclusive(self.jobs.stale)
+
+    def _has_exclusive(self, units: Iterable[UnitName]) -> bool:
+        return any(unit in self.specs and self.is_exclusive(unit) for unit in units)

@@ -21,12 +21,12 @@ def is_contested(view: NodeView, unit: UnitName) -> bool:
 def has_claim(view: NodeView, unit: UnitName) -> bool:
     """Whether the log says that a unit may run here, and no word to the contrary is on its way."""
     said = view.row(unit).observed.get(view.me, "inactive")
-    return said not in DOWN_STATES and unit not in view.claims.releasing
+    return said not in DOWN_STATES and unit not in view.releasing_claims
 
 
 def is_tied(view: NodeView, unit: UnitName) -> bool:
     """Whether a start has met the claim of a rival, and the log has no word on which of them is to run."""
-    if not is_contested(view, unit) or not view.observed(unit).is_called or view.is_being_stopped(unit):
+    if not is_contested(view, unit) or not view.observed(unit).is_called or view.jobs.is_being_stopped(unit):
         return False
     conflicts = [view.row(name) for name in view.state.edges.conflicts[unit]]
     return not any(row.is_wanted for row in (view.row(unit), *conflicts)) and any(map(_is_left, conflicts))

@@ -139,4 +139,4 @@ def is_on_its_way_down(view: NodeView, unit: UnitName, asked_at: Usec) -> bool:
     """Whether a unit of this node is stopping, or about to."""
     seen = view.observed(unit)
     is_due = view.is_shutting_down and view.now < asked_at + JOB_USEC
-    return not seen.is_still and (seen.job in DOWN_JOBS or view.is_being_stopped(unit) or is_due)
+    return not seen.is_still and (seen.job in DOWN_JOBS or view.jobs.is_being_stopped(unit) or is_due)

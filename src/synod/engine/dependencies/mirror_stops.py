@@ -5,7 +5,7 @@ PID 1 carries such a stop to all that needs the target, and cancels the starts t
 say why a job came or went: only the time tells that from an administrator's word (safety rule 6.2).
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -27,17 +27,24 @@ class MirrorStops:
         """By provider its last stop; by target the first one since that was up."""
         self._ended: dict[UnitName, Usec] = {}
         """By provider and by target."""
-        self.gated: Final[dict[UnitName, int]] = {}
-        """Units whose gates wait for an answer, with how many."""
-        self.unseen: Final[dict[UnitName, UnitName]] = {}
+        self._gated: Container[UnitName] = ()
+        self._unseen: Final[dict[UnitName, UnitName]] = {}
         """Units that are stopped in case somebody's start has not shown yet, and with which provider."""
+
+    def share_gated(self, units: Container[UnitName]) -> None:
+        """Keep a reference to the units whose gate waits for a reply."""
+        self._gated = units
+
+    def note_unseen(self, unit: UnitName, provider: UnitName) -> None:
+        """Record that a unit is stopped with a provider in case it has started unobserved."""
+        self._unseen[unit] = provider
 
     def stop(self, provider: UnitName, target: UnitName) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
         view = self._view
         is_again = target in self._begun and (self._is_stopping(target) or view.observed(target).is_down)
         self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), view.now)
-        job = view.run("stop", target)
+        job = view.jobs.run("stop", target)
         self._jobs[job] = (provider, target)
         return job
 
@@ -69,18 +76,18 @@ class MirrorStops:
         One whose gate was open at the time does not count: it would be skipped, and told that it went well.
         """
         view = self._view
-        waiting = (name for name in units if name in self.gated and self.is_shut_out(name))
+        waiting = (name for name in units if name in self._gated and self.is_shut_out(name))
         specs = (view.specs[name] for name in waiting if name in view.specs)
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 
     def has_hit(self, unit: UnitName) -> UnitName | None:
         """Return, once, the provider with which a run goes down that has shown only after its stop began."""
-        if unit not in self.unseen:
+        if unit not in self._unseen:
             return None
-        is_stopping = self._view.is_own_stop(unit)
+        is_stopping = self._view.jobs.is_own_stop(unit)
         if is_stopping and self._view.observed(unit).is_down:
             return None
-        provider = self.unseen.pop(unit)
+        provider = self._unseen.pop(unit)
         return provider if is_stopping else None
 
     def may_tell(self, providers: Iterable[UnitName], since: Usec) -> bool:

@@ -7,6 +7,7 @@ Both may stay for a start that waits at its gate: their stop would cancel it.
 What an exclusive unit requires has neither: the gate waits for it, and the barrier stops the unit.
 """
 
+from collections.abc import Container, Mapping
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -44,9 +45,13 @@ class Mirrors:
         self._idle_since: dict[UnitName, Usec] = {}
         self._fallen: dict[UnitName, dict[UnitName, None]] = {}
         """Providers whose bound targets have gone down with them; and the users seen to be down since."""
-        self.awaited: dict[UnitName, int] = {}
+        self.awaited: Mapping[UnitName, int] = {}
         """Providers that an await waits for, with how many."""
-        self.gated: Final = barriers.mirror_stops.gated
+
+    def share_waiters(self, awaited: Mapping[UnitName, int], gated: Container[UnitName]) -> None:
+        """Keep references to the providers with a waiting await, and to the units with a waiting gate."""
+        self.awaited = awaited
+        self._barriers.mirror_stops.share_gated(gated)
 
     @property
     def deadline(self) -> Usec | None:
@@ -164,12 +169,12 @@ class Mirrors:
         exposed = [name for name in bound if not mirror_stops.is_shut_out(name)]
         if is_kept and not exposed:
             self._saved.leave(bound_of(provider), BLANK)
-            self._view.enqueue([provider] if is_behind else [])
+            self._view.outbox.enqueue([provider] if is_behind else [])
         elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
             for seen in map(
                 self._view.observed, exposed
             ):  # this is done at every look: each is stopped once
-                if not (seen.is_down or seen.is_unclear or self._view.is_being_stopped(seen.unit)):
+                if not (seen.is_down or seen.is_unclear or self._view.jobs.is_being_stopped(seen.unit)):
                     self._take_along(seen.unit, provider)
         else:
             # Not by the target alone: it carries no job to what could run without the provider, and an agent
@@ -186,23 +191,23 @@ class Mirrors:
         """Stop a unit until the provider is back; at an open gate an instance may have started unseen."""
         view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
         if not view.observed(unit).is_gone:
-            self._barriers.paused[unit] = provider
-            view.stop(unit)
+            self._barriers.note_stopped_by(unit, provider)
+            view.jobs.stop(unit)
         elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_shut_out(unit):
-            mirror_stops.unseen[unit] = provider
-            view.stop(unit)
+            mirror_stops.note_unseen(unit, provider)
+            view.jobs.stop(unit)
 
     def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop again what ran on after it was to go down with the provider; not what was started anew."""
         view, fallen = self._view, self._fallen.setdefault(provider, {})
         for name in users:
-            if self._barriers.paused.get(name) != provider or not self._binds(name, provider):
+            if self._barriers.stopped_by.get(name) != provider or not self._binds(name, provider):
                 continue
             if view.observed(name).is_down and provider not in view.specs[name].binds_to:
                 fallen[name] = None
             is_left = view.observed(name).is_up and name not in fallen
-            if is_left and name not in view.stop_failed and not view.is_being_stopped(name):
-                view.stop(name)
+            if is_left and name not in view.stop_failed and not view.jobs.is_being_stopped(name):
+                view.jobs.stop(name)
 
     def _stop_short(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop what is bound to more instances than are left, or to one that is up elsewhere only."""
@@ -212,8 +217,8 @@ class Mirrors:
                 continue
             is_short = self._view.observed(name).is_up and not self._readiness.serves(provider, spec)
             if is_short and name not in self._view.stop_failed:
-                self._barriers.paused[name] = provider
-                self._view.stop(name)
+                self._barriers.note_stopped_by(name, provider)
+                self._view.jobs.stop(name)
 
     def _is_barred(self, provider: UnitName) -> bool:
         return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
@@ -240,10 +245,10 @@ class Mirrors:
     def _mark(self, provider: UnitName, *, is_up: bool) -> None:
         if is_up and provider not in self._files:
             self._files[provider] = None
-            self._view.put(WriteUp(unit=provider))
+            self._view.outbox.put(WriteUp(unit=provider))
         elif not is_up and provider in self._files:
             del self._files[provider]
-            self._view.put(RemoveUp(unit=provider))
+            self._view.outbox.put(RemoveUp(unit=provider))
 
     def has_file(self, provider: UnitName) -> bool:
         """Whether waiters for the provider are skipped."""
@@ -253,7 +258,7 @@ class Mirrors:
         job = (
             self._barriers.mirror_stops.stop(provider, unit)
             if verb == "stop"
-            else self._view.run(verb, unit)
+            else self._view.jobs.run(verb, unit)
         )
         self._jobs[job] = provider
         self._busy[provider] = None
@@ -268,7 +273,7 @@ class Mirrors:
         provider = self._jobs.pop(job, None)
         if provider is not None and provider not in self._jobs.values():
             del self._busy[provider]
-            self._view.enqueue([provider])
+            self._view.outbox.enqueue([provider])
 
     def tick(self) -> None:
         """Stop what has lingered long enough."""
@@ -280,4 +285,4 @@ class Mirrors:
 
     def reread(self) -> None:
         """Look at every provider with an up file: this node's annotations changed."""
-        self._view.enqueue(self._files)
+        self._view.outbox.enqueue(self._files)

@@ -39,14 +39,14 @@ class Publisher:
         is_held = hold.is_up  # also while it passes a reload on
         is_bare = seen.is_up and hold.active in DOWN_STATES and not hold.job
         if is_ours and is_bare:
-            is_coming = view.is_being_started(unit)  # and the hold with it
+            is_coming = view.jobs.is_being_started(unit)  # and the hold with it
             if (
                 unit not in self._holds
                 and unit in view.open_gates
                 and not is_coming
                 and not view.is_shutting_down
             ):
-                self._holds[unit] = view.run("start", hold_of(unit))
+                self._holds[unit] = view.jobs.run("start", hold_of(unit))
         if is_held or not seen.is_up or unit not in view.open_gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
         # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
@@ -60,7 +60,7 @@ class Publisher:
         if view.is_current and unit not in self._judged:
             self._judged[unit] = None
             if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
-                view.enqueue([unit])  # its mirrors have waited for that
+                view.outbox.enqueue([unit])  # its mirrors have waited for that
         is_up = is_ours and is_held and seen.is_up and not is_going
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
@@ -78,7 +78,7 @@ class Publisher:
         """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""
         view, grant = self._view, self._view.grant(unit)
         is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
-        return view.is_being_stopped(unit) or (is_unwanted and view.is_being_started(unit))
+        return view.jobs.is_being_stopped(unit) or (is_unwanted and view.jobs.is_being_started(unit))
 
     def job_lost(self, job: int) -> None:
         """Note that PID 1 may never have taken a job."""

@@ -186,7 +186,7 @@ class Readiness:
             del ways[by]
             if not ways:
                 del self._fresh[node]
-                self._view.enqueue(self.exports_of(node))
+                self._view.outbox.enqueue(self.exports_of(node))
 
     def exported(self, unit: UnitName) -> bool:
         """Whether this node says that the unit is up here."""
@@ -203,7 +203,7 @@ class Readiness:
         else:
             self._mine.pop(unit, None)
         self.sequence += 1
-        self._view.enqueue([unit])
+        self._view.outbox.enqueue([unit])
         message = Ready(
             boot=self._view.boot,
             agent=self._view.agent,
@@ -214,7 +214,7 @@ class Readiness:
             is_stopping=is_stopping,
         )
         for helper, node in self._view.routes:
-            self._view.send_via(helper, node, message)
+            self._view.outbox.send_via(helper, node, message)
 
     def greet(self, helper: NodeName, node: NodeName) -> None:
         """Tell a node, by a new way, all that this one exports."""
@@ -222,7 +222,7 @@ class Readiness:
         message = Announce(
             boot=self._view.boot, agent=self._view.agent, exports=exports, sequence=self.sequence
         )
-        self._view.send_via(helper, node, message)
+        self._view.outbox.send_via(helper, node, message)
 
     def hear_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
         """Replace what a node said before, unless it has said something later by another way."""
@@ -231,13 +231,13 @@ class Readiness:
             return
         self._fresh.setdefault(peer, {})[by] = None
         if peer not in self._voices:
-            self._view.enqueue(self._known)
+            self._view.outbox.enqueue(self._known)
         exports = {export.unit: export.epoch for export in message.exports}
         known = old.sequence if (old.boot, old.agent) == (message.boot, message.agent) else 0
         if not 0 < message.sequence < known:
             sequence = max(known, message.sequence)
             self._voices[peer] = _Voice(message.boot, message.agent, sequence, exports)
-        self._view.enqueue([*old.exports, *exports])
+        self._view.outbox.enqueue([*old.exports, *exports])
 
     def hear(self, peer: NodeName, message: Ready) -> bool:
         """Take one changed export; return whether it was news."""
@@ -253,7 +253,7 @@ class Readiness:
             voice.exports[message.unit] = message.epoch
         else:
             voice.exports.pop(message.unit, None)
-        self._view.enqueue([message.unit])
+        self._view.outbox.enqueue([message.unit])
         return True
 
     def retract(self, peer: NodeName, unit: UnitName) -> None:
@@ -261,7 +261,7 @@ class Readiness:
         voice = self._voices.get(peer)
         if voice is not None:
             voice.exports.pop(unit, None)
-        self._view.enqueue([unit])
+        self._view.outbox.enqueue([unit])
 
     def exports_of(self, peer: NodeName) -> tuple[UnitName, ...]:
         """List what a peer said it exports, whatever its state, or may have said to an earlier agent."""

@@ -51,4 +51,4 @@ class Rechecks:
     def tick(self) -> None:
         """Look at all that wait."""
         self._again_at = Usec(self._view.now + AGAIN_USEC)
-        self._view.enqueue(self._waiting)
+        self._view.outbox.enqueue(self._waiting)

@@ -89,7 +89,7 @@ class RemoteJobs:
                     queue.append(name)
         remote_jobs = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]
         if not remote_jobs:
-            self._view.put(Reply(client=client, status=ExitStatus.SUCCESS))
+            self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         deadline, together = Usec(self._view.now + TIMEOUT_USEC), _Round(len(remote_jobs))
         for node, name in remote_jobs:
@@ -101,7 +101,7 @@ class RemoteJobs:
         if node == self._view.me:
             self.take(node, order)
         else:
-            self._view.send(node, order)
+            self._view.outbox.send(node, order)
 
     def take(self, peer: NodeName, order: RemoteJob) -> None:
         """Carry out an order, once however often it arrives."""
@@ -114,7 +114,7 @@ class RemoteJobs:
             if order.verb == WITH:
                 self._passed[order.unit] = None
             verb = "reload" if order.verb == WITH else order.verb
-            job = self._view.run(verb, order.unit, is_ordered=verb == "restart")
+            job = self._view.jobs.run(verb, order.unit, is_ordered=verb == "restart")
             self._taken[job] = (peer, order.order)
 
     def job_done(self, job: int, result: str, text: str) -> None:
@@ -127,7 +127,7 @@ class RemoteJobs:
         if peer == self._view.me:
             self.hear_done(peer, RemoteJobDone(order=order, result=result))
         else:
-            self._view.send(peer, RemoteJobDone(order=order, result=result))
+            self._view.outbox.send(peer, RemoteJobDone(order=order, result=result))
 
     def hear_done(self, peer: NodeName, message: RemoteJobDone) -> None:
         """Take an answer; the client is answered with the last one."""
@@ -167,13 +167,13 @@ class RemoteJobs:
 
     def _end(self, given: _Given, status: ExitStatus, text: str) -> None:
         if given.round is None:
-            self._view.put(Reply(client=given.client, status=status, text=text))
+            self._view.outbox.put(Reply(client=given.client, status=status, text=text))
             return
         given.round.left -= 1
         given.round.told += [text] if text else []
         if not given.round.left:
             text = "; ".join(given.round.told)
-            self._view.put(Reply(client=given.client, status=ExitStatus.SUCCESS, text=text))
+            self._view.outbox.put(Reply(client=given.client, status=ExitStatus.SUCCESS, text=text))
 
     def tick(self) -> None:
         """Report what was not answered in time as unknown."""

@@ -8,6 +8,7 @@ What the judge (``result``) says of a start.
 Why a unit that has a grant is not up, as far as it lies with the node that holds it.
 """
 
+from collections.abc import Container
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
@@ -101,12 +102,15 @@ class StartCheck:
         self._readiness = readiness
         self._barriers = barriers
         self.places: Final = Eligibility(view)
-        self.unprepared: Final[dict[UnitName, None]] = {}
-        """Units that restart, and have yet to ask for the commands that were done for their last start."""
+        self._unprepared: Container[UnitName] = ()
         self._missed: dict[UnitName, UnitName] = {}
         """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
         self._failed: dict[UnitName, tuple[int, Usec]] = {}
         """Of what runs everywhere and has failed: after which word, and since when that is known here."""
+
+    def share_unprepared(self, units: Container[UnitName]) -> None:
+        """Keep a reference to the restarting units that may not start before their gate has asked."""
+        self._unprepared = units
 
     # May it start on this node, now?
 
@@ -116,7 +120,7 @@ class StartCheck:
         For a unit that runs, its Restart= included, an old word of a provider is good enough.
         """
         spec = self._view.spec(unit)
-        if spec is None or self._view.is_leaving or self._view.is_shutting_down or unit in self.unprepared:
+        if spec is None or self._view.is_leaving or self._view.is_shutting_down or unit in self._unprepared:
             return False
         if spec.is_exclusive and self._view.must_stop_for_lease(unit):
             return False
@@ -214,7 +218,7 @@ class StartCheck:
 
         The log may be about to say that this one stays down.
         """
-        cause, edges = self._barriers.paused.get(unit), self._view.state.edges
+        cause, edges = self._barriers.stopped_by.get(unit), self._view.state.edges
         if cause is not None and any(map(self._is_unheard, self._view.row(unit).stopped_with)):
             return True
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
@@ -479,7 +483,7 @@ class StartCheck:
         """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
         spec = self._view.spec(unit)
         is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
-        return is_bound or unit in self._barriers.paused or self.is_taken_along(unit, is_running=True)
+        return is_bound or unit in self._barriers.stopped_by or self.is_taken_along(unit, is_running=True)
 
     def is_taken_along(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
         """Whether a provider that goes down takes the unit along, or a start that was there at ``since``."""

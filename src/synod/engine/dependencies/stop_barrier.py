@@ -10,6 +10,7 @@ What is PartOf= the provider goes down in the same way, unless the provider come
 for later. Its stop follows from the log (model.transaction); only a restart has to be passed on from here.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -86,7 +87,8 @@ class StopBarriers:
         self._count = 0
         self._own: dict[UnitName, _Own] = {}
         self._served: dict[tuple[NodeName, UnitName], _Served] = {}
-        self.paused: dict[UnitName, UnitName] = {}
+        self._stopped_by: Final[dict[UnitName, UnitName]] = {}
+        self.stopped_by: Final[Mapping[UnitName, UnitName]] = self._stopped_by
         """Units that went or go down, and because of whom; they come back with it (safety rule 6.4)."""
         self.mirror_stops: Final = MirrorStops(view)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
@@ -119,6 +121,14 @@ class StopBarriers:
     def is_served(self, unit: UnitName) -> bool:
         """Whether this node is stopping what depends on a provider."""
         return any(served.unit == unit for served in self._served.values())
+
+    def note_stopped_by(self, unit: UnitName, provider: UnitName) -> None:
+        """Record that a unit stops because of a provider, so that it starts again with the provider."""
+        self._stopped_by[unit] = provider
+
+    def forget_stopped_by(self, unit: UnitName) -> None:
+        """Record that a unit no longer waits for a provider to return."""
+        self._stopped_by.pop(unit, None)
 
     # The provider's side
 
@@ -161,10 +171,10 @@ class StopBarriers:
             if peer == self._view.me:
                 self.serve(peer, _call_of(own))
             else:
-                self._view.send(peer, _call_of(own))
+                self._view.outbox.send(peer, _call_of(own))
         is_waited_for = not own.is_answered and bool(missing) and own.client != NOBODY
         if is_waited_for and all(map(self._view.is_reachable, missing)):
-            self._view.put(Extend(client=own.client, span=EXTENSION_USEC))
+            self._view.outbox.put(Extend(client=own.client, span=EXTENSION_USEC))
         return self._progress(own)
 
     def _missing(self, own: _Own) -> list[NodeName]:
@@ -230,7 +240,7 @@ class StopBarriers:
         """Ask a peer again that can answer from now on."""
         for own in self._own.values():
             if not own.is_answered and peer in self._missing(own):
-                self._view.send(peer, _call_of(own))
+                self._view.outbox.send(peer, _call_of(own))
 
     def hear_done(self, peer: NodeName, message: BarrierDone) -> None:
         """Take a dependents' side's answer."""
@@ -252,17 +262,17 @@ class StopBarriers:
         else:
             own.is_answered = True
             if own.client == NOBODY:
-                self._view.enqueue([own.unit])
+                self._view.outbox.enqueue([own.unit])
                 self.unit_seen()
             else:
-                self._view.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
+                self._view.outbox.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
 
     def unanswered(self, client: int) -> UnitName | None:
         """Name the unit whose hold hung up before its barrier was done, and let it go."""
         for unit, own in self._own.items():
             if own.client == client and not own.is_answered:
                 own.is_answered = True
-                self._view.enqueue([unit])
+                self._view.outbox.enqueue([unit])
                 return unit
         return None
 
@@ -271,7 +281,7 @@ class StopBarriers:
         own = self._own.get(unit)
         if own is not None and own.is_answered:
             del self._own[unit]
-            self._view.enqueue([unit])
+            self._view.outbox.enqueue([unit])
 
     def tick(self) -> None:
         """Repeat what is unanswered: messages are lost with streams."""
@@ -309,18 +319,19 @@ class StopBarriers:
                 continue
             if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
                 continue
-            is_seen = not view.observed(name).is_gone or view.is_being_started(name)
-            (self.paused if is_seen else self.mirror_stops.unseen)[name] = message.unit
+            is_seen = not view.observed(name).is_gone or view.jobs.is_being_started(name)
+            note = self.note_stopped_by if is_seen else self.mirror_stops.note_unseen
+            note(name, message.unit)
             if self._may_stop(name):
-                served.jobs[view.stop(name)] = None
-        view.enqueue([message.unit])
+                served.jobs[view.jobs.stop(name)] = None
+        view.outbox.enqueue([message.unit])
         return self._serve_further(served)
 
     def job_done(self, job: int) -> None:
         """Note that a job ended, whoever asked for it."""
         self.mirror_stops.job_done(job)
         if job in self._restarts:
-            self._view.enqueue(self._restarts.pop(job)[:1])
+            self._view.outbox.enqueue(self._restarts.pop(job)[:1])
         for served in list(self._served.values()):
             if job in served.jobs:
                 del served.jobs[job]
@@ -344,11 +355,11 @@ class StopBarriers:
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
             self._restart_earlier(served.unit)
         del self._served[(served.peer, served.unit)]
-        view.enqueue([served.unit, *self._dependents(served.unit)])
+        view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
         if served.peer == view.me:
             self.hear_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
-            view.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
+            view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
 
     def _awaits_followers(self, served: _Served) -> bool:
         going = (name for name in served.followers if is_on_its_way_down(self._view, name, served.begun))
@@ -387,8 +398,8 @@ class StopBarriers:
             is_ours = name in fallen or self._view.is_shutting_down  # then the keeper makes no jobs
             is_due = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
             if is_due and not seen.is_unclear and self._may_stop(name):
-                self.paused[name] = served.unit
-                served.jobs[self._view.stop(name)] = None
+                self.note_stopped_by(name, served.unit)
+                served.jobs[self._view.jobs.stop(name)] = None
 
     def _may_stop(self, unit: UnitName) -> bool:
         """Whether what depends on a dependent is asked: what ran on after a stop has no hold that would."""
@@ -405,8 +416,8 @@ class StopBarriers:
         """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
         for name in earlier(self._view, unit):
             # In the place of a stop job a restart would not wait for the hold, and its barrier.
-            if self._view.observed(name).is_up and not self._view.is_being_stopped(name):
-                self._restarts[self._view.run("restart", name)] = (name, unit)
+            if self._view.observed(name).is_up and not self._view.jobs.is_being_stopped(name):
+                self._restarts[self._view.jobs.run("restart", name)] = (name, unit)
                 # Told before the answer to the barrier: the provider waits for it from now on.
                 if self._readiness.exported(name):
                     grant = self._view.grant(name)
@@ -427,7 +438,7 @@ class StopBarriers:
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
-                self._view.enqueue([served.unit, *self._dependents(served.unit)])
+                self._view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
 
     def _boot(self, node: NodeName) -> str:
         row = self._view.state.nodes.get(node)

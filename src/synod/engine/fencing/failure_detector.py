@@ -100,12 +100,11 @@ class FailureDetector:
         """Nodes whose loss is on its way into the log, and by which proposal."""
         self._alone_until = Usec(-RESET_USEC)
         """When this node last got a stream while it had none."""
-        self.is_leading = False
 
     @property
     def deadline(self) -> Usec | None:
         """When to look again at a silent node."""
-        if not self.is_leading:
+        if not self._view.is_leading:
             return None
         marks = [self._lease.ends_at(name) for name in self._view.state.nodes]
         marks.extend(self._fencing.deadline)
@@ -140,7 +139,7 @@ class FailureDetector:
         self._losses[peer] = _Loss(self._view.now, is_silent)
         self._heard_by.pop(peer, None)
         self._say(peer, is_heard=False)
-        if self.is_leading and is_silent:
+        if self._view.is_leading and is_silent:
             self._lease.hurry()  # which asks whether a majority is left
 
     def heard(self, peer: NodeName) -> None:
@@ -153,13 +152,13 @@ class FailureDetector:
         self._heard_by.pop(peer, None)
         for node in self._view.connected:
             if node != peer:
-                self._view.send(peer, Reachability(node=node, is_heard=True))
+                self._view.outbox.send(peer, Reachability(node=node, is_heard=True))
         self._say(peer, is_heard=True)
 
     def _say(self, node: NodeName, *, is_heard: bool) -> None:
         for peer in self._view.connected:
             if peer != node:
-                self._view.send(peer, Reachability(node=node, is_heard=is_heard))
+                self._view.outbox.send(peer, Reachability(node=node, is_heard=is_heard))
 
     def hear(self, peer: NodeName, message: Reachability) -> None:
         """Take what a peer says of another."""
@@ -184,15 +183,14 @@ class FailureDetector:
 
     # Conclusions
 
-    def lead(self, *, is_leading: bool) -> None:
-        """Take office or leave it. Who was cut off must not bring its opinions back to the next leader."""
-        self.is_leading = is_leading
-        for number in () if is_leading else list(self._telling.values()):
+    def step_down(self) -> None:
+        """Withdraw the proposals that declare nodes lost: this node may have been the isolated node."""
+        for number in list(self._telling.values()):
             self._proposals.withdraw(number)
 
     def reconcile(self) -> None:
         """Draw the conclusions that are due, while this node leads."""
-        if not self.is_leading:
+        if not self._view.is_leading:
             return
         for name, row in self._view.state.nodes.items():
             if name == self._view.me:
@@ -206,7 +204,7 @@ class FailureDetector:
         reason = self._reason(name, row)
         if not reason or name in self._telling or (self._hears_few and self._offer(name)):
             return
-        self._view.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
+        self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
         # One that was withdrawn may be in the log: a second would void the proofs that name the first.
         command = SetNode(node=name, state=NodeState.LOST, since=row.since)
         self._telling[name] = self._proposals.put(command, lambda _: self._telling.pop(name, None))

@@ -108,11 +108,11 @@ class Fencing:
         if fencer == self._view.me:
             self.take(fencer, order)
         else:
-            self._view.send(fencer, order)
+            self._view.outbox.send(fencer, order)
 
     def _failed(self, name: NodeName, case: _Case, text: str) -> None:
         case.fencer = case.until = None
-        self._view.report(
+        self._view.outbox.report(
             MessageId.FENCING_FAILED, PRIORITY_ERROR, f"Fencing '{name}' failed, retrying: {text}."
         )
         self._alarm(name, case, text)
@@ -123,7 +123,7 @@ class Fencing:
             return
         case.told = text
         told = f"'{name}' cannot be fenced: {text}. {hint(name)}"
-        self._view.report(MessageId.FENCING_FAILED, PRIORITY_ERROR, told)
+        self._view.outbox.report(MessageId.FENCING_FAILED, PRIORITY_ERROR, told)
         self._proposals.put(Alarm(node=name, unit=NO_UNIT, text=told), lambda _: None)
 
     def hear_done(self, message: FenceDone) -> None:
@@ -145,7 +145,9 @@ class Fencing:
         if name in self._telling:
             return
         self._telling[name] = None
-        self._view.report(MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' runs nothing any more: {text}.")
+        self._view.outbox.report(
+            MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' runs nothing any more: {text}."
+        )
         fenced = Fenced(
             node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since
         )
@@ -177,7 +179,7 @@ class Fencing:
             return
         self._count += 1
         self._taken[self._count] = (peer, order)
-        self._view.put(Fence(order=self._count, target=order.target))
+        self._view.outbox.put(Fence(order=self._count, target=order.target))
 
     def reported(self, number: int, *, is_confirmed: bool, text: str) -> None:
         """Pass on what the device answered."""
@@ -192,7 +194,7 @@ class Fencing:
         if peer == self._view.me:
             self.hear_done(done)
         else:
-            self._view.send(peer, done)
+            self._view.outbox.send(peer, done)
 
 
 def _fencers(state: ClusterState, target: NodeName) -> list[NodeName]:

@@ -204,7 +204,9 @@ class Lease:
             self.hear_request(self._view.me, LeaseRequest(nonce=self._nonce))
             self._ask_for_confirmation()  # for those who have waited, also if this node gets no answer
         elif self.leader is not None:
-            self._view.send(self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_hurried))
+            self._view.outbox.send(
+                self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_hurried)
+            )
 
     def hear_reply(self, message: LeaseReply) -> bool:
         """Take an answer; return whether it renewed the lease."""
@@ -262,7 +264,7 @@ class Lease:
             if peer == self._view.me:
                 own.append(nonce)
             else:
-                self._view.send(peer, LeaseReply(nonce=nonce, again_usec=again))
+                self._view.outbox.send(peer, LeaseReply(nonce=nonce, again_usec=again))
         self._ask_for_confirmation()
         return own
 

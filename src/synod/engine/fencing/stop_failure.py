@@ -40,6 +40,8 @@ class StopFailures:
         """Units that should be gone and are not, and when they are looked at again."""
         self._refusals: dict[UnitName, int] = {}
         """After how many stop jobs such a unit ran on: it gets a second one."""
+        self._stop_failed: dict[UnitName, None] = {}
+        view.share_stop_failed(self._stop_failed)
         self._told: dict[UnitName, str] = {}
         self._costly: dict[UnitName, None] = {}
         """Units for whose sake this node is to be reset."""
@@ -51,15 +53,15 @@ class StopFailures:
 
     def job_done(self, job: int, result: str, seen: LocalUnit) -> None:
         """Note whether a unit runs on after a stop job, such as a mount that is in use."""
-        has_failed = result in ("failed", "timeout") and self._view.is_stop(job)
+        has_failed = result in ("failed", "timeout") and self._view.jobs.is_stop(job)
         if has_failed and seen.is_up:
             self.resists(seen.unit)
 
     def resists(self, unit: UnitName) -> None:
         """Note that a unit runs on after a stop job; several parts may have asked for the same one."""
-        if unit in self._view.stop_failed:
+        if unit in self._stop_failed:
             return
-        self._view.stop_failed[unit] = None
+        self._stop_failed[unit] = None
         self._due[unit] = Usec(self._view.now + TIMEOUT_USEC)
         self._refusals[unit] = self._refusals.get(unit, 0) + 1
         if self._refusals[unit] > 1:
@@ -74,7 +76,7 @@ class StopFailures:
             self._forget(unit)
 
     def _forget(self, unit: UnitName) -> None:
-        for known in (self._due, self._refusals, self._told, self._view.stop_failed):
+        for known in (self._due, self._refusals, self._told, self._stop_failed):
             known.pop(unit, None)
         self._doom(unit, is_due=False)
 
@@ -85,7 +87,7 @@ class StopFailures:
         else:
             self._costly.pop(unit, None)
         if not self._lease.is_void:
-            self._view.is_self_fencing = bool(self._costly)
+            self._view.set_self_fencing(is_self_fencing=bool(self._costly))
 
     def tick(self) -> None:
         """Draw the conclusions that are due, and let stops be tried again."""
@@ -94,10 +96,10 @@ class StopFailures:
             self._due[unit] = Usec(view.now + TIMEOUT_USEC)
             if view.observed(unit).is_down:
                 self._start_check(unit, "processes are left of it")
-            elif unit in view.stop_failed:
-                del view.stop_failed[unit]
-                view.enqueue([unit])
-            elif view.observed(unit).is_up and not view.is_being_stopped(unit):
+            elif unit in self._stop_failed:
+                del self._stop_failed[unit]
+                view.outbox.enqueue([unit])
+            elif view.observed(unit).is_up and not view.jobs.is_being_stopped(unit):
                 self._forget(unit)  # nobody wants it to stop any more
 
     def _start_check(self, unit: UnitName, what: str) -> None:
@@ -117,7 +119,7 @@ class StopFailures:
         text = f"'{unit}' cannot be stopped on {view.me}: {what}; {then}."
         if self._told.get(unit) != text:
             self._told[unit] = text
-            view.report(MessageId.STOP_FAILED, PRIORITY_ERROR, text, unit)
+            view.outbox.report(MessageId.STOP_FAILED, PRIORITY_ERROR, text, unit)
             self._proposals.put(Alarm(node=view.me, unit=unit, text=text), lambda _: None)
 
     @property

@@ -87,7 +87,7 @@ class WatchdogControl:
         """Feed the fuse: the lease was renewed just now."""
         self._is_damp = False
         if self._is_burning:
-            self._view.put(PingWatchdog(until=self._lease.fed_until))
+            self._view.outbox.put(PingWatchdog(until=self._lease.fed_until))
 
     def reconcile(self) -> None:
         """Bring permission and fuse in line with the lease and with what is wanted."""
@@ -101,29 +101,34 @@ class WatchdogControl:
             self._reconcile_watchdog(is_holding=is_holding)
         if self._lease.is_fresh != self._has_file:
             self._has_file = self._lease.is_fresh
-            view.put(WriteLease() if self._has_file else RemoveLease())
+            view.outbox.put(WriteLease() if self._has_file else RemoveLease())
         self.refresh()
         if view.is_self_fencing and self._has_watchdog and self._is_covered:
             self._lease.forgo()
         is_being_lit = self._job is not None and self._job[1] == "start"
-        view.is_watchdog_armed = is_being_lit or view.observed(WATCHDOG).active == "active"
-        view.is_protected = view.are_units_read and (self._is_covered or not is_holding)
+        view.set_watchdog(
+            is_armed=is_being_lit or view.observed(WATCHDOG).active == "active",
+            is_protected=view.are_units_read and (self._is_covered or not is_holding),
+        )
 
     def refresh(self) -> None:
         """Say what is permitted at this moment, before anybody acts on it: time and log have gone on."""
         view = self._view
         row = view.state.nodes.get(view.me)
         is_bound = row is not None and row.state in BOUND
-        could_open, had_to_yield = view.may_open, view.must_yield
-        view.may_open = is_bound and self._lease.is_fresh and (self._is_covered or not self._needs_watchdog)
-        view.must_yield = is_bound and self._has_watchdog and self._lease.is_running_out
-        if view.is_cut_off != (is_bound and self._lease.is_running_out):
-            view.is_cut_off = not view.is_cut_off
-            view.enqueue([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
+        could_open, was_cut_off, had_to_yield = view.may_open, view.is_cut_off, view.must_yield
+        is_cut_off = is_bound and self._lease.is_running_out
+        view.set_lease(
+            may_open=is_bound and self._lease.is_fresh and (self._is_covered or not self._needs_watchdog),
+            is_cut_off=is_cut_off,
+            must_yield=is_cut_off and self._has_watchdog,
+        )
+        if was_cut_off != is_cut_off:
+            view.outbox.enqueue([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
         if had_to_yield != view.must_yield:
-            view.enqueue([*view.specs, *view.state.rows])
+            view.outbox.enqueue([*view.specs, *view.state.rows])
         elif could_open != view.may_open:  # a node's first start waits for this, and so may a failover
-            view.enqueue(self._holder.granted())
+            view.outbox.enqueue(self._holder.granted())
 
     def _reconcile_watchdog(self, *, is_holding: bool) -> None:
         view = self._view
@@ -147,7 +152,7 @@ class WatchdogControl:
     def _run(self, verb: str) -> None:
         # While PID 1 cannot be asked there will be news of the fuse as soon as it can.
         if self._job is None and not self._view.observed(WATCHDOG).is_unclear:
-            self._job = (self._view.run(verb, WATCHDOG), verb)
+            self._job = (self._view.jobs.run(verb, WATCHDOG), verb)
 
     def job_done(self, job: int) -> None:
         """Note that the fuse was lit or put out."""
@@ -160,7 +165,7 @@ class WatchdogControl:
             text = "The lease could not be renewed: exclusive units stop here before others may take them."
             if not self._has_watchdog:
                 text = "The lease could not be renewed: exclusive units run on, and none is started."
-            self._view.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
+            self._view.outbox.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
         self._was_fresh = self._lease.is_fresh
 
     def come_back(self) -> bool:
@@ -175,14 +180,13 @@ class WatchdogControl:
         for unit in left:
             seen = view.observed(unit)
             is_stopping = (
-                seen.job == "stop" or seen.active == "deactivating" or view.is_being_stopped(unit)
+                seen.job == "stop" or seen.active == "deactivating" or view.jobs.is_being_stopped(unit)
             )
             if not seen.is_down and not seen.is_unclear and not is_stopping and unit not in view.stop_failed:
-                view.stop(unit)
+                view.jobs.stop(unit)
         if left or view.is_watchdog_armed:
             return False
         stem, _, count = view.boot.partition("+")
-        view.boot = f"{stem}+{int(count or 0) + 1}"
-        view.is_registered = False
-        view.put(WriteIncarnation(boot=view.boot))
+        view.set_incarnation(f"{stem}+{int(count or 0) + 1}")
+        view.outbox.put(WriteIncarnation(boot=view.boot))
         return True

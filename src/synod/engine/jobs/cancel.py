@@ -47,24 +47,25 @@ class Cancellations:
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
         """Starts past their gates whose job was dropped, and whether the gate was open then."""
-        exclusive.undecided.extend((self._asking, self._dropped))
+        exclusive.defer_starts_of(self._asking)
+        exclusive.defer_starts_of(self._dropped)
+        view.share_past_gate(self._passed)
 
     def passed(self, one: PendingRequest) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._passed[one.unit] = one
-        self._view.past_gate[one.unit] = None
         self._settle(one.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
-        if unit in self._view.past_gate:
+        if unit in self._passed:
             self._dropped[unit] = self._exclusive.is_open(unit)
-        if unit in self._asking or unit in self._view.past_gate:
-            self._view.invalidate(unit)
+        if unit in self._asking or unit in self._passed:
+            self._view.jobs.invalidate(unit)
 
     def is_unsure(self, one: PendingRequest) -> bool:
         """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
-        return one.unit in self._asking and self._view.is_stale(one.unit)
+        return one.unit in self._asking and self._view.jobs.is_stale(one.unit)
 
     def reconcile(self, waiting: Container[int]) -> None:
         """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
@@ -73,7 +74,7 @@ class Cancellations:
         for unit, one in list(self._passed.items()):
             is_off = unit in self._dropped and self._look_at_dropped(one)
             if is_off or not self._view.observed(unit).is_still or self._exclusive.is_starting(unit):
-                del self._passed[unit], self._view.past_gate[unit]
+                del self._passed[unit]
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
@@ -83,7 +84,7 @@ class Cancellations:
         seen = self._view.observed(unit)
         if seen.is_gone and seen.was_skipped:
             self._exclusive.forgive(unit)
-        self._view.enqueue([unit])
+        self._view.outbox.enqueue([unit])
 
     def _look_at_dropped(self, one: PendingRequest) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
@@ -91,7 +92,7 @@ class Cancellations:
         if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
             self.take_back(one)
             return True
-        if not self._view.is_stale(unit):
+        if not self._view.jobs.is_stale(unit):
             self._settle(unit)
         return False
 
@@ -111,7 +112,7 @@ class Cancellations:
     def _let_go(self, unit: UnitName) -> None:
         del self._asking[unit]
         if self._view.observed(unit).is_gone:
-            self._view.enqueue([unit])
+            self._view.outbox.enqueue([unit])
 
     def _is_gone(self, one: PendingRequest, *, is_past: bool) -> bool:
         """Follow a start from its question on; the answer waits until there is a wish to take back.
@@ -133,8 +134,8 @@ class Cancellations:
             one.is_read = False
         elif not one.is_read:  # late news may tell of the start before this one, or not yet of the next
             one.is_read = True
-            view.invalidate(one.unit)
-        is_sure = one.is_read and not view.is_stale(one.unit)
+            view.jobs.invalidate(one.unit)
+        is_sure = one.is_read and not view.jobs.is_stale(one.unit)
         one.is_off = one.is_off or is_sure
         return is_sure and is_due
 
@@ -152,7 +153,7 @@ class Cancellations:
         The want of a lease is no such cause: what waits at its gate goes on waiting.
         """
         view = self._view
-        is_ours = view.is_own_stop(unit) or self._start_check.is_taken_along(unit, since=since)
+        is_ours = view.jobs.is_own_stop(unit) or self._start_check.is_taken_along(unit, since=since)
         is_going = view.is_shutting_down or view.is_leaving or not view.is_current
         return is_ours or is_going or unit not in view.specs
 
@@ -176,13 +177,13 @@ class Cancellations:
 
     def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
         def settled(_: object) -> None:
-            self._view.enqueue([unit])  # refused, it lets the gate open again
+            self._view.outbox.enqueue([unit])  # refused, it lets the gate open again
             done(unit)
 
         me, revision = self._view.me, self._view.row(unit).revision
         denial = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
         self._proposals.put(denial, settled)
-        self._view.enqueue([unit])  # a gate that is open is closed
+        self._view.outbox.enqueue([unit])  # a gate that is open is closed
 
 
 @dataclass(slots=True)
@@ -223,10 +224,10 @@ class LingeringGates:
             if seen.job not in NO_START and not seen.is_unclear:
                 del self._lingering_gates[client]
                 joined[client] = GateRequest(unit=one.unit, job=seen.job)
-            elif one.unit in view.open_gates or (one.is_read and not view.is_stale(one.unit)):
+            elif one.unit in view.open_gates or (one.is_read and not view.jobs.is_stale(one.unit)):
                 del self._lingering_gates[client]
-                view.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
+                view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
             elif not one.is_read and one.until <= view.now:  # news of a start are put off
                 one.is_read = True
-                view.invalidate(one.unit)
+                view.jobs.invalidate(one.unit)
         return joined

@@ -29,7 +29,7 @@ class Prefetch:
         if view.is_current and not row.grants and self._planned_at != view.state.applied:
             for order in self.set_desired(unit).grants:
                 if order.node in view.connected:
-                    view.send(order.node, PrefetchHint(unit=order.unit))
+                    view.outbox.send(order.node, PrefetchHint(unit=order.unit))
 
     def set_desired(self, unit: UnitName) -> SetDesired:
         """Return this node's wish that a unit starts, with the grants that follow from it now."""
@@ -44,4 +44,4 @@ class Prefetch:
     def hear(self, message: PrefetchHint) -> None:
         """Load a unit of this node."""
         if message.unit in self._view.specs:
-            self._view.put(Prepare(unit=message.unit))
+            self._view.outbox.put(Prepare(unit=message.unit))

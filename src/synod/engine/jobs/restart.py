@@ -49,7 +49,10 @@ class Restarts:
 
         Of a start there may have been no news: it began NEVER.
         """
-        exclusive.undecided.append(self._dropped)
+        exclusive.defer_starts_of(self._dropped)
+        self._unprepared: dict[UnitName, None] = {}
+        """Restarting units that must first request the oneshot units that ran for their last start."""
+        start_check.share_unprepared(self._unprepared)
 
     def reconcile(self, unit: UnitName) -> None:
         """Follow the job of a unit."""
@@ -61,12 +64,12 @@ class Restarts:
             elif self._start_check.is_wanting(unit):
                 self._pulling[unit] = view.state.applied
                 if self._requires_a_command(unit) and not seen.has_failed:
-                    self._start_check.unprepared[unit] = None
+                    self._unprepared[unit] = None
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
             self._pulling.pop(unit, None)
             self._unjudged.pop(unit, None)
-            self._start_check.unprepared.pop(unit, None)
+            self._unprepared.pop(unit, None)
         if unit in self._unjudged and view.is_current:
             del self._unjudged[unit]
             if self._requires_what_has_ended(unit):
@@ -86,9 +89,9 @@ class Restarts:
 
     def has_asked(self, one: PendingRequest) -> None:
         """Note that the log has what a client had to say."""
-        if one.unit in self._start_check.unprepared and isinstance(one.request, GateRequest):
-            del self._start_check.unprepared[one.unit]
-            self._view.enqueue([one.unit])
+        if one.unit in self._unprepared and isinstance(one.request, GateRequest):
+            del self._unprepared[one.unit]
+            self._view.outbox.enqueue([one.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
         """Whether the gate that asks now is that of a restart that has nothing to wish for.
@@ -117,17 +120,17 @@ class Restarts:
             return
         if not self._has_other_cause(unit, begun):
             self._dropped[unit] = (begun, view.row(unit).revision)
-            view.invalidate(unit)
-            view.invalidate(DRAIN)
+            view.jobs.invalidate(unit)
+            view.jobs.invalidate(DRAIN)
 
     def take_ended(self) -> dict[UnitName, int]:
         """Return, once, the units whose start or restart somebody has ended, with their revision then."""
         view, ended = self._view, dict[UnitName, int]()
         for unit in list(self._dropped):
-            if view.is_stale(unit) or view.is_stale(DRAIN):
+            if view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN):
                 continue
             (begun, revision), seen = self._dropped.pop(unit), view.observed(unit)
-            view.enqueue([unit])
+            view.outbox.enqueue([unit])
             is_off = _is_stopped(seen, is_restart=begun != NEVER)
             is_word = view.observed(DRAIN).is_up and not self._has_other_cause(unit, begun)
             if is_off and is_word and seen.load != "masked":

@@ -38,7 +38,7 @@ class Resumption:
         self._said: dict[UnitName, int] = {}
         """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
         self._undecided = dict.fromkeys(self._found)
-        exclusive.undecided.append(self._undecided)
+        exclusive.defer_starts_of(self._undecided)
 
     @property
     def is_pending(self) -> bool:
@@ -116,4 +116,4 @@ class Resumption:
 
     def _let_go(self, unit: UnitName) -> None:
         self._undecided.pop(unit, None)
-        self._view.enqueue([unit])
+        self._view.outbox.enqueue([unit])

@@ -46,12 +46,16 @@ class StaleAwaits:
         for provider in spec.awaited:
             if not self._mirrors.has_file(provider) and provider not in heard:
                 self._targets[provider] = (bound_of if provider in spec.binds_to else mirror_of)(provider)
-                self._view.invalidate(self._targets[provider])
+                self._view.jobs.invalidate(self._targets[provider])
 
     def reconcile(self, unit: UnitName) -> None:
         """Forget an await for a unit that is over, or never began."""
         target = self._targets.get(unit)
-        if target is not None and not self._view.is_stale(target) and not self._view.observed(target).job:
+        if (
+            target is not None
+            and not self._view.jobs.is_stale(target)
+            and not self._view.observed(target).job
+        ):
             del self._targets[unit]
 
     def proposed_state(self, unit: UnitName, asked_at: Usec) -> None:

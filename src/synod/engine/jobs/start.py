@@ -76,7 +76,7 @@ class StartRequests:
         self._lingering_gates = LingeringGates(view)
         self._judge_at = NEVER
         self._is_put_off = False
-        self.touched: dict[UnitName, None] = {}
+        self._touched: dict[UnitName, None] = {}
         """Units of which there is news since the last look."""
 
     @property
@@ -95,7 +95,7 @@ class StartRequests:
 
     def ask(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
         """Take a request that may have to wait."""
-        is_claim = is_contested(self._view, request.unit) and self._view.is_being_started(request.unit)
+        is_claim = is_contested(self._view, request.unit) and self._view.jobs.is_being_started(request.unit)
         if self._view.is_booting and isinstance(request, GateRequest | AwaitRequest) and not is_claim:
             return self._ask_at_boot(client, request)
         spec = self._view.spec(request.unit)
@@ -107,10 +107,14 @@ class StartRequests:
         one.news_until = (self._stop_wait.news_until if is_stop else self.grace.until)(request.unit)
         self.waiters.enter(one)
         if not isinstance(request, StartUnits | StopUnits):
-            self._view.put(Extend(client=client, span=Usec(timeout_usec + ANSWER_USEC)))
+            self._view.outbox.put(Extend(client=client, span=Usec(timeout_usec + ANSWER_USEC)))
         one.is_early = isinstance(request, GateRequest | AwaitRequest) and self._resumption.is_pending
         if not one.is_early:
             self._begin(one)
+
+    def note_changed(self, units: dict[UnitName, None]) -> None:
+        """Have the clients that wait for these units checked again."""
+        self._touched.update(units)
 
     def gone(self, client: int) -> bool:
         """Forget a client that hung up; return whether it was waiting for a verdict."""
@@ -147,7 +151,7 @@ class StartRequests:
             return
         if result.outlook is Outlook.UNSATISFIABLE:
             text = result.text
-            self._view.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
+            self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
         self._lingering_gates.keep(client, request.unit, text)
 
     def _is_of_own_start(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
@@ -157,17 +161,21 @@ class StartRequests:
         """
         if isinstance(request, GateRequest):
             is_pulling = self.restarts.pulls(request.unit) and self._view.row(request.unit).is_wanted
-            return self._view.is_being_started(request.unit) and not is_pulling
+            return self._view.jobs.is_being_started(request.unit) and not is_pulling
         if not isinstance(request, AwaitRequest):
             return False
         users = self._view.state.edges.named_by.get(request.unit, {})
         pulling = (mirror_of(request.unit), bound_of(request.unit), *users)
-        return self.stale_awaits.take(request.unit) or any(map(self._view.is_started_automatically, pulling))
+        return self.stale_awaits.take(request.unit) or any(
+            map(self._view.jobs.is_started_automatically, pulling)
+        )
 
     def _is_optional(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
         """Whether nothing that is about to start here needs the provider that an await asks for."""
         users = self._view.state.edges.needed_by.get(request.unit, {})
-        is_needed = any(self._view.is_being_started(name) or self._view.observed(name).job for name in users)
+        is_needed = any(
+            self._view.jobs.is_being_started(name) or self._view.observed(name).job for name in users
+        )
         return isinstance(request, AwaitRequest) and not is_needed
 
     def _ask_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
@@ -181,7 +189,7 @@ class StartRequests:
 
     def reconcile(self) -> None:
         """Answer whoever can be answered; tell the others what they wait for."""
-        touched, self.touched = self.touched, {}
+        touched, self._touched = self._touched, {}
         for client, request in self._lingering_gates.reconcile().items():
             self.ask(client, request)
         self._boot.reconcile()

@@ -56,7 +56,7 @@ class StopOrigin:
 
     def is_before_ours(self, request: HoldRequest) -> bool:
         """Whether a stop is older than all of this node's own: any may reach it by a key in [Unit]."""
-        since, ours = request.since, self._view.stopping_since
+        since, ours = request.since, self._view.jobs.stopping_since
         if since is None or since <= self._dropped.get(request.unit, 0):
             return False
         return ours is None or since < ours
@@ -79,7 +79,7 @@ class StopOrigin:
         """Whether a provider on this node goes down, or is, not by the cluster: PID 1 may pass that on."""
         seen = self._view.observed(provider)
         is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
-        return is_here and not seen.is_up and not self._view.is_own_stop(provider)
+        return is_here and not seen.is_up and not self._view.jobs.is_own_stop(provider)
 
 
 class StopRequests:
@@ -105,6 +105,12 @@ class StopRequests:
         said = (name for name, saved_state in saved.kept.items() if saved_state.is_said)
         self._said = {name: None for name in said if name == hold_of(subject_of(name))}
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
+        self._only_here: dict[UnitName, int] = {}
+        """Units that stop here before their stop request is committed, with the revision it refers to."""
+        exclusive.defer_starts_of(self._only_here)
+        self._replaced: dict[UnitName, Usec] = {}
+        """Units whose requested stop job was replaced, with the deadline for the new job's gate request."""
+        exclusive.share_replaced_stops(self._replaced)
         self._asking: dict[int, tuple[UnitName, Usec]] = {}
         self._early: dict[int, tuple[HoldRequest, Usec, bool]] = {}
         """Questions that came before this agent knew the cluster or its own units.
@@ -116,7 +122,7 @@ class StopRequests:
     @property
     def deadline(self) -> Usec | None:
         """When the first one has been waited for long enough."""
-        replaced = self._exclusive.replaced
+        replaced = self._replaced
         if not self._asking and not self._early and not replaced:
             return None
         asking = [until for _, until in self._asking.values()]
@@ -139,7 +145,7 @@ class StopRequests:
         for unit, revision in self._restarts.take_ended().items():
             self._stop_without_question(unit, revision)
         for unit, revision in self._pending_starts.take_ended():
-            self._exclusive.only_here[unit] = revision
+            self._only_here[unit] = revision
             self._commit(unit, revision, partial(self._pending_starts.said, unit))
         self._restart_deps.reconcile()
         for hold in [hold for hold in self._said if self._is_over(hold)]:
@@ -152,11 +158,11 @@ class StopRequests:
 
     def _stop_without_question(self, unit: UnitName, revision: int) -> None:
         """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
-        is_said = unit in self._exclusive.only_here or any(name == unit for name, _ in self._asking.values())
+        is_said = unit in self._only_here or any(name == unit for name, _ in self._asking.values())
         if is_said:
             return  # both jobs had come before its question
         if not self._is_ours(unit) and self._is_said_here(unit):
-            self._exclusive.only_here[unit] = revision
+            self._only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
 
     def _is_over(self, hold: UnitName) -> bool:
@@ -172,7 +178,7 @@ class StopRequests:
             return
         if (not request.job and self._view.observed(unit).is_gone) or self._undoes_nothing(request):
             # It ended by itself, and only its hold is cleared away: who could go on without it does so.
-            self._view.put(Reply(client=client, status=ExitStatus.SUCCESS))
+            self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         is_user_stop = request.job == "stop" and not request.is_masked and not is_ours
         is_user_stop = is_user_stop and hold_of(unit) not in self._said
@@ -201,8 +207,8 @@ class StopRequests:
         self._pending_starts.job_dropped(unit)
         self._origin.job_dropped(unit)
         is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
-        if is_said and not self._view.is_own_stop(unit):
-            self._exclusive.replaced[unit] = Usec(self._view.now + COMMIT_USEC)
+        if is_said and not self._view.jobs.is_own_stop(unit):
+            self._replaced[unit] = Usec(self._view.now + COMMIT_USEC)
         is_told = self._exclusive.is_starting(unit) and self._view.observed(unit).is_still
         grant, spec = self._view.grant(unit), self._view.spec(unit)
         if is_late and grant is not None and spec is not None and spec.on_failure and not is_told:
@@ -211,7 +217,7 @@ class StopRequests:
 
     def _is_ours(self, unit: UnitName) -> bool:
         """Whether this node stops a unit of its own accord."""
-        return self._view.is_own_stop(unit) or self._view.must_stop_for_lease(unit)
+        return self._view.jobs.is_own_stop(unit) or self._view.must_stop_for_lease(unit)
 
     def _is_said_here(self, unit: UnitName, *, is_first: bool = False) -> bool:
         """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown.
@@ -241,11 +247,11 @@ class StopRequests:
                 self._said[hold_of(unit)] = None
                 self._saved.leave(hold_of(unit), SavedState(is_said=True))
             answered()
-            was_late = self._exclusive.only_here.pop(unit, None) is not None
+            was_late = self._only_here.pop(unit, None) is not None
             if change is None or (change.refusal and (was_late or self._view.row(unit).is_wanted)):
                 why = change.refusal if change is not None else "no quorum for too long"
                 text = f"The stop of '{unit}' was dropped: {why}."
-                self._view.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
+                self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
             self._exclusive.forgive(unit)  # also if it counts: the next word may come in the same breath
 
         # With a revision always: what somebody else said meanwhile is newer than this stop.
@@ -254,9 +260,9 @@ class StopRequests:
 
     def tick(self) -> None:
         """Let go of what could not be committed in time."""
-        for unit in [unit for unit, until in self._exclusive.replaced.items() if until <= self._view.now]:
-            del self._exclusive.replaced[unit]
-            self._view.enqueue([unit])
+        for unit in [unit for unit, until in self._replaced.items() if until <= self._view.now]:
+            del self._replaced[unit]
+            self._view.outbox.enqueue([unit])
         for client, (request, until, is_ours) in list(self._early.items()):
             if until > self._view.now:
                 continue
@@ -270,9 +276,9 @@ class StopRequests:
     def _let_go(self, clients: list[int]) -> None:
         for client in clients:
             unit, _ = self._asking.pop(client)
-            self._exclusive.only_here[unit] = self._view.row(unit).revision
+            self._only_here[unit] = self._view.row(unit).revision
             text = f"Stopping '{unit}' on this node only: the log did not accept the wish in time."
-            self._view.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
+            self._view.outbox.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
             self._barriers.raise_(unit, client)
 
     def gone(self, client: int) -> None:
@@ -282,5 +288,5 @@ class StopRequests:
         unit = self._barriers.unanswered(client)
         if unit is not None and not self._view.observed(unit).is_gone:
             text = f"'{unit}' is stopped before what depends on it on other nodes was down."
-            self._view.report(MessageId.BARRIER_TIMED_OUT, PRIORITY_WARNING, text, unit)
+            self._view.outbox.report(MessageId.BARRIER_TIMED_OUT, PRIORITY_WARNING, text, unit)
             self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)

@@ -50,7 +50,7 @@ class PendingStarts:
         self._falling: dict[UnitName, None] = {}
         self._heard: dict[UnitName, bool] = {}
         """Stops of exclusive units, and whether their wishes are on the way into the log."""
-        exclusive.undecided.append(self._heard)
+        exclusive.defer_starts_of(self._heard)
 
     @property
     def deadline(self) -> Usec | None:
@@ -72,7 +72,7 @@ class PendingStarts:
     def _can_wait(self, unit: UnitName) -> bool:
         """Whether a unit has no target, and gets none now: so it is at nearly every look during a start."""
         view, target = self._view, pending_of(unit)
-        if unit in self._rising or unit in self._barriers.paused or target in view.live_units:
+        if unit in self._rising or unit in self._barriers.stopped_by or target in view.live_units:
             return False
         if self._saved.of(target).is_owed:
             return False
@@ -105,7 +105,7 @@ class PendingStarts:
     def _is_stop_propagated(self, unit: UnitName) -> bool:
         """Whether a stop of the cluster's may reach the target: PID 1 carries it through a start job."""
         view, spec = self._view, self._view.specs.get(unit)
-        if spec is None or view.is_own_stop(unit):
+        if spec is None or view.jobs.is_own_stop(unit):
             return True
         return self._barriers.mirror_stops.may_tell(spec.needed, view.now)
 
@@ -119,7 +119,7 @@ class PendingStarts:
         """Whether a unit is down, and has no job but somebody's stop."""
         view, seen = self._view, self._view.observed(unit)
         is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
-        return is_idle and unit in view.specs and seen.load != "masked" and not view.is_own_stop(unit)
+        return is_idle and unit in view.specs and seen.load != "masked" and not view.jobs.is_own_stop(unit)
 
     def _due(self, unit: UnitName) -> SavedState:
         """Return the word and the grant for which a unit waits here; BLANK when it does not.
@@ -139,7 +139,7 @@ class PendingStarts:
                 and row.is_wanted
                 and not view.must_stop_for_lease(unit)
             )
-        if not is_due or view.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
+        if not is_due or view.jobs.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
             return BLANK
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         return SavedState(revision=row.revision, begun=epoch, is_owed=True)
@@ -153,12 +153,12 @@ class PendingStarts:
             self._refused.pop(unit, None)
             self._lower(unit)
         elif unit in self._rising:
-            if not view.is_being_started(target):
+            if not view.jobs.is_being_started(target):
                 self._note_raised(unit)
         elif self._saved.of(target).is_owed or unit in self._refused:
             pass
         elif (
-            unit in self._barriers.paused or view.observed(target).is_up
+            unit in self._barriers.stopped_by or view.observed(target).is_up
         ) and not self._proposals.proposed_state(unit):
             self._raise(unit, due)  # beside a wish it is forgotten at every look, and each job brings one
         else:
@@ -170,7 +170,7 @@ class PendingStarts:
         if due != BLANK:
             self._rising[unit] = due
             self._falling.pop(unit, None)
-            self._view.run("start", pending_of(unit))
+            self._view.jobs.run("start", pending_of(unit))
 
     def _note_raised(self, unit: UnitName) -> None:
         due, target = self._rising.pop(unit), self._view.observed(pending_of(unit))
@@ -184,15 +184,15 @@ class PendingStarts:
         target = self._view.observed(pending_of(unit))
         if not target.is_up:
             self._falling.pop(unit, None)
-        elif unit not in self._falling and not self._view.is_being_started(unit):
+        elif unit not in self._falling and not self._view.jobs.is_being_started(unit):
             self._falling[unit] = None
-            self._view.run("stop", target.unit)
+            self._view.jobs.run("stop", target.unit)
 
     def _hear(self, unit: UnitName) -> None:
         if self._view.is_exclusive(unit):
             self._heard[unit] = False
-            self._view.invalidate(unit)  # a start may have followed
-            self._view.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
+            self._view.jobs.invalidate(unit)  # a start may have followed
+            self._view.jobs.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
         elif self._view.is_current:
             if self._saved.of(pending_of(unit)).revision == self._view.row(unit).revision:
                 self._exclusive.per_node.cancel(unit)
@@ -203,8 +203,8 @@ class PendingStarts:
         view = self._view
         for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
             seen, was = view.observed(unit), self._saved.of(pending_of(unit))
-            is_stopping = seen.job == "stop" or view.is_own_stop(unit)
-            is_unread = view.is_stale(unit) or view.is_stale(DRAIN) or seen.is_unclear
+            is_stopping = seen.job == "stop" or view.jobs.is_own_stop(unit)
+            is_unread = view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN) or seen.is_unclear
             if not view.is_current or is_unread or is_stopping:
                 continue
             if self._due(unit).begun == was.begun != EPOCH_NONE and view.observed(DRAIN).is_up:
@@ -217,4 +217,4 @@ class PendingStarts:
         """Note that there is no more to do about a stop."""
         del self._heard[unit]
         self._forget(unit)
-        self._view.enqueue([unit])
+        self._view.outbox.enqueue([unit])

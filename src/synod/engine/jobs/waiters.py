@@ -31,10 +31,14 @@ class Waiters:
 
     def __init__(self, view: NodeView, mirrors: Mirrors, resumption: Resumption) -> None:
         self._view = view
-        self._mirrors = mirrors
         self._resumption = resumption
         self.waiting: Final[dict[int, PendingRequest]] = {}
         """By the number of the client, in the order in which they have asked."""
+        self._awaited: dict[UnitName, int] = {}
+        """The number of waiting awaits for each provider."""
+        self._gated: dict[UnitName, int] = {}
+        """The number of waiting gates for each unit."""
+        mirrors.share_waiters(self._awaited, self._gated)
         self._refused: dict[UnitName, Usec] = {}
         """When the last await of each provider has failed, if none has asked since."""
 
@@ -44,32 +48,32 @@ class Waiters:
         self.waiting[one.client] = one
         if isinstance(one.request, AwaitRequest):
             self._refused.pop(one.unit, None)
-            self._mirrors.awaited[one.unit] = self._mirrors.awaited.get(one.unit, 0) + 1
-            self._view.enqueue([one.unit])
+            self._awaited[one.unit] = self._awaited.get(one.unit, 0) + 1
+            self._view.outbox.enqueue([one.unit])
         elif isinstance(one.request, GateRequest):
-            self._mirrors.gated[one.unit] = self._mirrors.gated.get(one.unit, 0) + 1
+            self._gated[one.unit] = self._gated.get(one.unit, 0) + 1
 
     def show(self, one: PendingRequest, text: str) -> None:
         """Say what a client waits for, unless it was told something a moment ago."""
         one.shown = text
         if one.told != text and one.tell_at <= self._view.now:
             one.told, one.tell_at = text, Usec(self._view.now + STATUS_USEC)
-            self._view.put(ShowStatus(client=one.client, text=text))
+            self._view.outbox.put(ShowStatus(client=one.client, text=text))
 
     def end_away(self, one: PendingRequest, text: str) -> None:
         """Answer a start that another node has made."""
         if isinstance(one.request, GateRequest):
-            self._view.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
-            self._view.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
+            self._view.outbox.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
+            self._view.outbox.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
         self.end(one, ExitStatus.SUCCESS, text)
 
     def end(self, one: PendingRequest, status: ExitStatus, text: str) -> None:
         """Give a client that waits its answer."""
         self._forget(one)
         if status and isinstance(one.request, GateRequest | AwaitRequest):
-            self._view.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
+            self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
         if status == ExitStatus.FAILURE and isinstance(one.request, GateRequest):
-            self._view.put(TurnAway(unit=one.unit, text=text))
+            self._view.outbox.put(TurnAway(unit=one.unit, text=text))
         self.reply(one.client, status, text)
         if status and isinstance(one.request, AwaitRequest):
             self._end_dependents(one.unit, status, text)
@@ -106,13 +110,13 @@ class Waiters:
             one.request, GateRequest | AwaitRequest
         ):
             return
-        counts = self._mirrors.awaited if isinstance(one.request, AwaitRequest) else self._mirrors.gated
+        counts = self._awaited if isinstance(one.request, AwaitRequest) else self._gated
         counts[one.unit] -= 1
         if not counts[one.unit]:
             del counts[one.unit]
         if isinstance(one.request, AwaitRequest):
-            self._view.enqueue([one.unit])
+            self._view.outbox.enqueue([one.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:
         """Answer a client, whether it has waited or not."""
-        self._view.put(Reply(client=client, status=status, text=text))
+        self._view.outbox.put(Reply(client=client, status=status, text=text))

@@ -12,7 +12,6 @@ from typing import Final
 
 from synod.base.ids import Epoch, UnitName
 from synod.base.messages import MessageId
-from synod.base.usec import Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
@@ -58,23 +57,30 @@ class ExclusiveController:
         self._start_locks = start_locks
         self._saved = saved
         self._runs = inherited(view.me, tried, saved.of_subjects)
-        barriers.paused.update(
-            {unit: saved_state.cause for unit, saved_state in saved.kept.items() if saved_state.cause}
-        )
+        for unit, saved_state in saved.kept.items():
+            if saved_state.cause:
+                barriers.note_stopped_by(unit, saved_state.cause)
         self._gates = Gates(view, proposals, tried)
         self.per_node: Final = PerNodeController(view, self._gates, barriers, start_check, saved)
-        self.only_here: dict[UnitName, int] = {}
-        """Stops that could not be committed in time, with the revision they were said against."""
-        self.replaced: Final[dict[UnitName, Usec]] = {}
-        """Stops in the log whose job has given way to another, and until when its gate may take to ask."""
-        self.undecided: Final[list[Container[UnitName]]] = []
-        """Starts that may have been called off, from each part that can tell; it touches what it lets go."""
+        self._replaced: Container[UnitName] = ()
+        self._deferred: Final[list[Container[UnitName]]] = []
+
+    def share_replaced_stops(self, units: Container[UnitName]) -> None:
+        """Keep a reference to the units whose requested stop job was replaced by another job."""
+        self._replaced = units
+
+    def defer_starts_of(self, units: Container[UnitName]) -> None:
+        """Start no unit while it is in ``units``: an administrator may have stopped it.
+
+        The caller owns the table, and enqueues each unit that it removes.
+        """
+        self._deferred.append(units)
 
     def reconcile(self, unit: UnitName) -> None:
         """Bring one unit of this node nearer to what is wanted."""
         spec = self._view.spec(unit)
-        if unit in self._barriers.paused and self._is_back(unit):
-            del self._barriers.paused[unit]
+        if unit in self._barriers.stopped_by and self._is_back(unit):
+            self._barriers.forget_stopped_by(unit)
         if spec is None or unit not in self._view.specs:
             self._part(unit)
         elif spec.is_exclusive:
@@ -89,7 +95,7 @@ class ExclusiveController:
         """Bring the memo of an exclusive unit up to date."""
         run, known = self._runs.get(unit), self._saved.of(unit)
         ending = run.ending if run is not None else None
-        cause = self._barriers.paused.get(unit)
+        cause = self._barriers.stopped_by.get(unit)
         is_owed = run.is_unsure if run is not None else unit in self.per_node.owed
         begun = run.epoch if run is not None and run.has_begun else EPOCH_NONE
         is_new = (cause, is_owed, begun) != (known.cause, known.is_owed, known.begun)
@@ -102,7 +108,9 @@ class ExclusiveController:
     def _is_back(self, unit: UnitName) -> bool:
         """Whether what went down with a provider runs again, whoever has started it."""
         seen = self._view.observed(unit)
-        is_going = self._view.is_own_stop(unit) or self._barriers.paused[unit] in self._barriers.going
+        is_going = (
+            self._view.jobs.is_own_stop(unit) or self._barriers.stopped_by[unit] in self._barriers.going
+        )
         return not (seen.is_down or seen.is_unclear or is_going) and self._start_check.may_start(unit)
 
     def _part(self, unit: UnitName) -> None:
@@ -162,7 +170,7 @@ class ExclusiveController:
 
     def _end_turn(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Let others start when the start of a unit is over, or will not come as things are."""
-        is_idle = seen.is_still and not (self.is_open(unit) or self._view.is_stale(unit))  # jobs or not
+        is_idle = seen.is_still and not (self.is_open(unit) or self._view.jobs.is_stale(unit))  # jobs or not
         is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
         if self._start_locks.has(unit, grant) and (
             is_over or (is_idle and self._start_check.is_kept_down(unit))
@@ -197,7 +205,7 @@ class ExclusiveController:
 
     def _awaits_word(self, unit: UnitName) -> bool:
         """Whether somebody may have stopped a unit here, and the log does not know of it."""
-        return unit in self.only_here or any(unit in units for units in self.undecided)
+        return any(unit in units for units in self._deferred)
 
     def _start(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> None:
         run.is_unsure = self._view.observed(hold_of(unit)).is_up or self._view.observed(unit).has_failed
@@ -205,19 +213,19 @@ class ExclusiveController:
         self._gates.set(unit, grant, is_open=True)
         if unit not in self._view.open_gates:
             return
-        self._barriers.paused.pop(unit, None)
+        self._barriers.forget_stopped_by(unit)
         if self._awaits_word(unit):
             return
         run.was_tried, run.was_shut, run.is_overdue = True, False, False
-        run.job = self._view.run("start", unit)
-        self._view.report(
+        run.job = self._view.jobs.run("start", unit)
+        self._view.outbox.report(
             MessageId.UNIT_STARTED, PRIORITY_NOTICE, f"Starting '{unit}', granted by the cluster.", unit
         )
 
     def _prepare(self, unit: UnitName, run: ExclusiveRun) -> None:
         if not run.is_prepared:
             run.is_prepared = True
-            self._view.put(Prepare(unit=unit))
+            self._view.outbox.put(Prepare(unit=unit))
 
     def _accompany(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Keep the gate of a unit that is up, on its way up, or on its way down.
@@ -254,7 +262,7 @@ class ExclusiveController:
         run.was_up = run.was_up or seen.is_up or told in UP_STATES
         self._stop(unit, run, seen)
         if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_shutting_down:
-            run.job, run.is_being_stopped = self._view.stop(unit), True
+            run.job, run.is_being_stopped = self._view.jobs.stop(unit), True
         # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
         if (seen.is_gone or is_parked) and run.job is None:
@@ -265,7 +273,7 @@ class ExclusiveController:
         run.begin_anew()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
-        is_new = unit in self.replaced and not (
+        is_new = unit in self._replaced and not (
             self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
         )
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
@@ -274,7 +282,7 @@ class ExclusiveController:
             pass
         elif self._barriers.is_clear(unit):
             # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
-            run.job, run.is_being_stopped = self._view.stop(unit), True
+            run.job, run.is_being_stopped = self._view.jobs.stop(unit), True
 
     def _ended(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
@@ -287,24 +295,24 @@ class ExclusiveController:
         has_failed = run.ending.ending is StopReason.FAILED
         if has_failed and self._view.row(unit).ends_when_failed and self._view.observed(hold_of(unit)).is_up:
             # OnUnitFailure=stop: a stop job takes its hold down, and that asks for the barrier.
-            run.job, run.is_being_stopped = self._view.stop(unit), True
+            run.job, run.is_being_stopped = self._view.jobs.stop(unit), True
         else:
             self._give_back(run, run.ending)
 
     def _conclude(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Say how a unit has ended, or have it started again."""
         is_lost = run.is_inherited and not run.has_begun and self._has_left_no_trace(unit, seen)
-        if unit in self._barriers.paused or run.is_unsure or is_lost:
+        if unit in self._barriers.stopped_by or run.is_unsure or is_lost:
             # Also a start that failed while its provider was going down: it is made again with the provider.
             run.begin_anew()
             run.is_unsure = False
-            self._view.enqueue([unit])
+            self._view.outbox.enqueue([unit])
         elif run.ending is not None:
             pass
         elif self._was_skipped(unit, run, seen):
             run.begin_anew()
             run.was_shut = run.is_overdue = False
-            self._view.enqueue([unit])
+            self._view.outbox.enqueue([unit])
         elif run.has_failed(seen):
             reason = run.failure or f"result '{seen.result}'"
             run.ending = self._proof(unit, run, StopReason.FAILED, reason)
@@ -360,17 +368,17 @@ class ExclusiveController:
         unit, is_going = proof.unit, self._view.is_leaving or self._view.is_shutting_down
         if is_going and not self._view.is_departure_committed:
             return  # given back now, the grant would come again
-        if self._view.is_stale(unit):
+        if self._view.jobs.is_stale(unit):
             return  # it is looked at again when it was read
         run.is_released = True
-        self._barriers.paused.pop(unit, None)
+        self._barriers.forget_stopped_by(unit)
         text = f"'{unit}' is down ({proof.ending}: {proof.reason})."
-        self._view.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
+        self._view.outbox.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:
             if change is None:
                 run.is_released = False
-                self._view.enqueue([unit])
+                self._view.outbox.enqueue([unit])
 
         self._proposals.put(proof, settled)
 
@@ -393,13 +401,13 @@ class ExclusiveController:
     def _may_be_running(self, unit: UnitName) -> bool:
         view = self._view
         is_unread = unit not in view.specs and unit not in view.observed_units
-        return is_unread or not view.observed(unit).is_still or view.is_stale(unit)
+        return is_unread or not view.observed(unit).is_still or view.jobs.is_stale(unit)
 
     def close_all(self) -> bool:
         """Close every gate; return whether a start may have passed one that has not shown yet."""
         for unit in list(self._view.open_gates):
             self._gates.close(unit)
-        return self._view.has_stale
+        return bool(self._view.jobs.stale)
 
     def is_open(self, unit: UnitName) -> bool:
         """Whether the gate of a unit is open."""
@@ -420,7 +428,7 @@ class ExclusiveController:
         run = self._runs.get(unit)
         if run is not None:
             run.begin_anew()
-        self._view.enqueue([unit])
+        self._view.outbox.enqueue([unit])
 
     def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:
         """Note that a job of the keeper ended, or that PID 1 may never have taken it."""

@@ -13,7 +13,7 @@ A start that is otherwise free to begin asks the log first; the turn is given ba
 from synod.base.ids import Epoch, UnitName
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import EPOCH_NONE, NodeView
-from synod.engine.protocol.effects import WriteGrant
+from synod.engine.protocol.effects import RemoveGrant, WriteGrant
 from synod.model.commands import Desired, StartLock
 from synod.model.grants import is_start_lock_of, start_lock_holder
 from synod.model.rows import Grant
@@ -26,8 +26,8 @@ class Gates:
     def __init__(self, view: NodeView, proposals: Proposals, found_open: dict[UnitName, Epoch]) -> None:
         self._view = view
         self._proposals = proposals
-        self._open = view.open_gates
-        self._open.update(found_open)
+        self._open = dict(found_open)
+        view.share_open_gates(self._open)
         self._sources: dict[UnitName, str] = {}
         """What the open gates say of the node from which a unit comes: a later start must not look there."""
 
@@ -42,13 +42,20 @@ class Gates:
         source = self._view.row(unit).source_of(grant)
         if self._open.get(unit) != grant.epoch or self._sources.get(unit, "") != source:
             self._open[unit], self._sources[unit] = grant.epoch, source
-            self._view.put(WriteGrant(unit=unit, instance=grant.instance, epoch=grant.epoch, source=source))
+            self._view.outbox.put(
+                WriteGrant(unit=unit, instance=grant.instance, epoch=grant.epoch, source=source)
+            )
 
     def close(self, unit: UnitName) -> None:
-        """Close a gate; its unit is in doubt then until it was read."""
+        """Close a gate, and mark its unit as stale.
+
+        A start that has passed the gate shows in every later reading of the unit, because PID 1 checks the
+        conditions and changes the unit's state in one step.
+        """
         self._sources.pop(unit, None)
         if self._open.pop(unit, None) is not None:
-            self._view.close_gate(unit)
+            self._view.outbox.put(RemoveGrant(unit=unit))
+            self._view.jobs.invalidate(unit)
 
 
 class StartLocks:
@@ -85,7 +92,7 @@ class StartLocks:
 
         def settled(_: Change | None) -> None:
             self._asking.pop(unit, None)
-            self._view.enqueue([unit])
+            self._view.outbox.enqueue([unit])
 
         turn = StartLock(unit=unit, node=self._view.me, epoch=grant.epoch, is_over=is_over)
         self._proposals.put(turn, settled)

@@ -35,7 +35,7 @@ class ExitReporter:
         if grant is not None and spec is not None and (spec.on_failure or spec.on_success):
             self._expected[unit] = self._view.observed(unit).jobs_done
             self._remember(unit, grant.epoch)
-            self._view.enqueue([unit])
+            self._view.outbox.enqueue([unit])
 
     def reconcile(self, unit: UnitName) -> None:
         """Compare a unit with what it was before."""

@@ -15,6 +15,7 @@ Those of a command (Type=oneshot), and those that a condition skips. No state sh
 given back with the news; but what requires the unit waits for it. An end that no agent sees is no deed.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -64,8 +65,8 @@ class UpheldInstances:
         record = self._records.setdefault(unit, _Record(row.revision))
         if record.revision != row.revision:
             record.revision, record.fail_counts = row.revision, 0
-        if not seen.is_gone or view.is_being_started(unit):
-            record.has_run = record.has_run or not seen.is_down or view.is_being_started(unit)
+        if not seen.is_gone or view.jobs.is_being_started(unit):
+            record.has_run = record.has_run or not seen.is_down or view.jobs.is_being_started(unit)
             record.is_stopped = seen.job == "stop" or (record.is_stopped and not seen.job and not seen.is_up)
             return False
         has_ended, is_stopped = record.has_run and not seen.was_skipped, record.is_stopped
@@ -109,7 +110,7 @@ class OneshotResults:
         if seen.active in UP_STATES:
             self._begun.pop(unit, None)
             self._done.pop(unit, None)
-        elif seen.job == "start" or view.is_being_started(unit):
+        elif seen.job == "start" or view.jobs.is_being_started(unit):
             self._begun[unit] = False
         elif seen.is_gone:
             went_well = self._begun.pop(unit, None)
@@ -172,9 +173,17 @@ class PerNodeController:
             if saved_state.is_said
         }
         """Instances that somebody has started since a word that they are to stop, with its revision."""
-        for unit, saved_state in saved.of_subjects.items():
-            if saved_state.overruled:
-                view.claims.overridden[unit] = list(saved_state.overruled)
+        saved = saved.of_subjects.items()
+        self._overridden = {
+            unit: list(saved_state.overruled) for unit, saved_state in saved if saved_state.overruled
+        }
+        view.share_overridden(self._overridden)
+        self._pending_claims: Final[dict[UnitName, None]] = {}
+        self.pending_claims: Final[Mapping[UnitName, None]] = self._pending_claims
+        """Instances with Conflicts= whose start only waits for the log to record them as activating."""
+        self._requested_stops: Final[dict[UnitName, None]] = {}
+        self.requested_stops: Final[Mapping[UnitName, None]] = self._requested_stops
+        """Instances that stop because of a stop request in the log, until their stop job has ended."""
 
     def reconcile(self, unit: UnitName) -> None:
         """Set the gate of a unit, and carry out the last word on it if that is still to do."""
@@ -197,7 +206,7 @@ class PerNodeController:
             self._mend_pause(unit, seen)
             self._uphold(unit)
             may_start = is_open and self._start_check.may_start(unit)
-            if is_stopped and not is_going and seen.is_up and not self._view.is_own_stop(unit):
+            if is_stopped and not is_going and seen.is_up and not self._view.jobs.is_own_stop(unit):
                 self._by_hand[unit] = row.revision
             is_meant = is_lacking or (is_stopped and self._by_hand.get(unit) != row.revision)
             self._carry_out(unit, handled, is_stopped=is_meant or is_going, may_start=may_start)
@@ -211,12 +220,12 @@ class PerNodeController:
     def _mend_pause(self, unit: UnitName, seen: LocalUnit) -> None:
         """Have an instance come back with a provider if that has ended its run, and only then."""
         if (cause := self._barriers.mirror_stops.has_hit(unit)) is not None:
-            self._barriers.paused[unit] = cause
-        is_ours = self._view.is_own_stop(unit)
+            self._barriers.note_stopped_by(unit, cause)
+        is_ours = self._view.jobs.is_own_stop(unit)
         if seen.job == "stop" and not is_ours and not self._start_check.is_stopped_by_a_dependency(unit):
             self._dismissed[unit] = None
         if unit in self._dismissed and (seen.job == "stop" or (seen.is_down and not seen.job)):
-            self._barriers.paused.pop(unit, None)
+            self._barriers.forget_stopped_by(unit)
         if seen.job != "stop":
             self._dismissed.pop(unit, None)
 
@@ -227,12 +236,12 @@ class PerNodeController:
     def _set_gate(self, unit: UnitName, seen: LocalUnit, *, is_open: bool, is_running: bool) -> None:
         """Open or close a gate; that of a unit with rivals opens for one run at a time."""
         view, is_over = self._view, False
-        view.claims.pending.pop(unit, None)
+        self._pending_claims.pop(unit, None)
         if is_open and not is_running and is_contested(view, unit):
             is_open = not seen.is_gone and has_claim(view, unit)
             is_over = seen.is_gone and unit in view.open_gates
             if seen.is_called and not is_open:
-                view.claims.pending[unit] = None
+                self._pending_claims[unit] = None
         self._follow_start(unit, seen, is_closing=unit in view.open_gates and not is_open)
         self._gates.set(unit, Grant(instance=0, node=view.me, epoch=EPOCH_NONE), is_open=is_open)
         if is_over and not seen.was_skipped:
@@ -240,16 +249,16 @@ class PerNodeController:
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
         """Owe a start that was let through and then skipped: who asked for it was told that it went well."""
-        has_job = seen.job == "start" or self._view.is_being_started(unit)
+        has_job = seen.job == "start" or self._view.jobs.is_being_started(unit)
         if is_closing:
             self._closed[unit] = None
         is_new = unit in self._closed
-        if is_new and not is_closing and not self._view.is_stale(unit):
+        if is_new and not is_closing and not self._view.jobs.is_stale(unit):
             del self._closed[unit]
         if is_new and seen.is_down and has_job:
             self._shut_out[unit] = None
         elif unit in self._shut_out and not has_job and not seen.is_unclear:
-            if self._view.is_stale(unit):
+            if self._view.jobs.is_stale(unit):
                 return
             del self._shut_out[unit]
             if seen.is_gone and seen.was_skipped:
@@ -259,7 +268,7 @@ class PerNodeController:
         """Owe a start for Upholds=, unless the unit has gone down with another one: it returns with that."""
         if (
             self._upheld.reconcile(unit)
-            and unit not in self._barriers.paused
+            and unit not in self._barriers.stopped_by
             and not self._start_check.is_held(unit)
         ):
             self.owed[unit] = None
@@ -269,9 +278,9 @@ class PerNodeController:
         row, seen = self._view.row(unit), self._view.observed(unit)
         if unit in self.owed and may_start:
             del self.owed[unit]
-            self._asked[self._view.run("start", unit)] = "start"
+            self._asked[self._view.jobs.run("start", unit)] = "start"
             return
-        is_paused = unit in self._barriers.paused and not self._start_check.is_held(unit)
+        is_paused = unit in self._barriers.stopped_by and not self._start_check.is_held(unit)
         self._desired.setdefault(unit, handled)
         if (row.revision <= handled and not is_paused) or unit in self._view.stop_failed:
             return
@@ -279,53 +288,49 @@ class PerNodeController:
             self._gates.close(unit)  # a start may have passed that has not shown yet
         elif is_stopped:
             self._desired[unit] = row.revision
-            self._view.enqueue([unit])
-            self._barriers.paused.pop(unit, None)
+            self._view.outbox.enqueue([unit])
+            self._barriers.forget_stopped_by(unit)
             self.forget(unit)
             # Also beside somebody's stop job: only of its own does this node hear whether it fails.
             if not seen.is_gone and not (seen.job == "stop" and self._view.is_shutting_down):
                 self._stop(unit, is_said=row.desired is Desired.STOPPED and row.revision > handled)
         elif may_start and seen.is_gone and not self._start_check.is_held(unit):
             self._desired[unit] = row.revision
-            self._barriers.paused.pop(unit, None)
-            self._asked[self._view.run("start", unit)] = "start"
-        elif self._view.is_own_stop(unit):
+            self._barriers.forget_stopped_by(unit)
+            self._asked[self._view.jobs.run("start", unit)] = "start"
+        elif self._view.jobs.is_own_stop(unit):
             return  # its job may not have shown yet
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._desired[unit] = row.revision
 
     def _stop(self, unit: UnitName, *, is_said: bool) -> None:
-        self._asked[self._view.stop(unit)] = "stop"
+        self._asked[self._view.jobs.stop(unit)] = "stop"
         if is_said:
-            self._view.claims.requested_stops[unit] = None
+            self._requested_stops[unit] = None
 
     def _go_along(self, unit: UnitName, seen: LocalUnit) -> None:
         """Stop a unit when the log begins to hold it: no barrier does, if the other one comes after it."""
-        view, held, overruled = (
-            self._view,
-            self._view.row(unit).stopped_with.items(),
-            self._view.claims.overridden,
-        )
+        view, held, overruled = self._view, self._view.row(unit).stopped_with.items(), self._overridden
         if lasting := [item for item in overruled.pop(unit, ()) if item in held]:
             overruled[unit] = lasting
         cause = view.stopped_with(unit)
-        if cause is not None and seen.is_gone and view.is_being_started(unit):
+        if cause is not None and seen.is_gone and view.jobs.is_being_started(unit):
             return  # it is news when that start has shown
         is_news, self._held[unit] = not self._held.get(unit), cause is not None
         if cause is None or seen.is_gone or seen.job == "stop":
             return
         if is_news:
-            self._barriers.paused[unit] = cause
-            self._asked[view.stop(unit)] = "stop"
+            self._barriers.note_stopped_by(unit, cause)
+            self._asked[view.jobs.stop(unit)] = "stop"
         elif self._is_started_without(unit, seen, cause):
             overruled[unit], self._held[unit] = list(held), False
-            self._barriers.paused.pop(unit, None)
+            self._barriers.forget_stopped_by(unit)
 
     def _is_started_without(self, unit: UnitName, seen: LocalUnit, cause: UnitName) -> bool:
         """Whether somebody has started what is held; until the cause is down it may be an old run."""
         view = self._view
-        is_new = seen.is_down or (seen.is_up and unit not in self._barriers.paused)
-        is_ours = view.is_own_stop(unit) or view.is_being_started(unit)
+        is_new = seen.is_down or (seen.is_up and unit not in self._barriers.stopped_by)
+        is_ours = view.jobs.is_own_stop(unit) or view.jobs.is_being_started(unit)
         is_over = not view.row(cause).grants and not view.row(cause).is_seen_alive
         return is_new and (seen.is_up or seen.is_called) and is_over and not is_ours
 
@@ -333,17 +338,21 @@ class PerNodeController:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
         view, known = self._view, self._saved.of(unit)
         job = view.observed(unit).job
-        is_starting = view.is_being_started(unit) and job != "start"
-        is_unsure = is_starting or (view.is_being_stopped(unit) and job != "stop")
+        is_starting = view.jobs.is_being_started(unit) and job != "start"
+        is_unsure = is_starting or (view.jobs.is_being_stopped(unit) and job != "stop")
         saved_state = SavedState(
             revision=known.revision if is_unsure else max(self._desired.get(unit, known.revision), 0),
-            cause=self._barriers.paused.get(unit) or (known.cause if is_starting else None),
+            cause=self._barriers.stopped_by.get(unit) or (known.cause if is_starting else None),
             is_owed=unit in self.owed or (known.is_owed and is_starting),
             is_said=self._by_hand.get(unit) == view.row(unit).revision,
-            overruled=tuple(view.claims.overridden.get(unit, ())),
+            overruled=tuple(self._overridden.get(unit, ())),
             is_held=known.is_held if is_unsure else self._held.get(unit, False),
         )
         self._saved.leave(unit, saved_state)
+
+    def claims_reported(self) -> None:
+        """Forget the pending claims, which the reporter has queued for the log."""
+        self._pending_claims.clear()
 
     def has_seen_to(self, unit: UnitName) -> bool:
         """Whether the last word on a unit that runs everywhere was carried out here."""
@@ -353,12 +362,12 @@ class PerNodeController:
         """Whether this node's instance will be started as soon as it can be, without a further word."""
         row = self._view.row(unit)
         is_unheeded = row.is_wanted and self._desired.get(unit, self._saved.of(unit).revision) < row.revision
-        is_meant = is_unheeded or unit in self.owed or unit in self._barriers.paused
+        is_meant = is_unheeded or unit in self.owed or unit in self._barriers.stopped_by
         return is_meant and self._may_be_here(unit)
 
     def cancel(self, unit: UnitName) -> None:
         """Take the stop of an instance that was due for the last word here."""
-        self._barriers.paused.pop(unit, None)
+        self._barriers.forget_stopped_by(unit)
         self.forget(unit)
         if self._view.row(unit).is_wanted:
             self._desired[unit] = self._view.row(unit).revision
@@ -392,7 +401,7 @@ class PerNodeController:
         """Note that a job ended, or that PID 1 may never have taken it."""
         asked = self._asked.pop(job, None)
         if asked == "stop":
-            self._view.claims.requested_stops.pop(unit, None)
+            self._requested_stops.pop(unit, None)
         if asked == "start":
             self.oneshot_results.job_done(unit, result)
         has_failed = result in ("failed", "timeout") and self._view.observed(unit).is_up

@@ -5,6 +5,7 @@ The first report of every agent is its registration. Until that entry is applied
 past, and nothing is done from it.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
@@ -12,7 +13,7 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
-from synod.engine.units.per_node import OneshotResults
+from synod.engine.units.per_node import PerNodeController
 from synod.model.adoption import UNHEARD
 from synod.model.commands import (
     NodeState,
@@ -39,23 +40,26 @@ class Reporter:
     """Registration, annotations and observations of this node."""
 
     def __init__(
-        self, view: NodeView, proposals: Proposals, oneshot_results: OneshotResults, lease: Usec
+        self, view: NodeView, proposals: Proposals, per_node: PerNodeController, lease: Usec
     ) -> None:
         self._view = view
         self._proposals = proposals
-        self._oneshot_results = oneshot_results
+        self._per_node = per_node
+        self._oneshot_results = per_node.oneshot_results
         self._lease = lease
-        self.devices: tuple[NodeName, ...] | None = None
+        self._devices: tuple[NodeName, ...] | None = None
         """Nodes that this one could fence; None until its devices have been asked."""
         self._is_registering = False
         self._is_reporting = False
-        self._compared: dict[UnitName, UnitSpec] | None = None
+        self._compared: Mapping[UnitName, UnitSpec] | None = None
         """The annotations that the log was found to know: they are compared once."""
         self._observed: dict[UnitName, str] = {}
         self._changed: dict[UnitName, None] = {}
         """Those of them that may be news: a report does not look at the thousand others."""
         self._stopped: dict[UnitName, None] = {}
         """Instances of what runs everywhere that have had a stop job since they were up."""
+        self._releasing_claims: dict[UnitName, None] = {}
+        view.share_releasing_claims(self._releasing_claims)
         self._observe_at: Usec | None = None
         self._is_observing = False
         """Whether observations are on their way: the next ones wait, or could be overtaken by them."""
@@ -70,6 +74,14 @@ class Reporter:
         """Whether this node may speak for its units: registered, and its units have been read."""
         return self._view.is_current and self._view.are_units_read
 
+    def set_devices(self, targets: tuple[NodeName, ...]) -> None:
+        """Record the nodes for which this node has a fence device."""
+        self._devices = targets
+
+    def register_again(self) -> None:
+        """Treat the state as a replay until a new registration of this agent is applied."""
+        self._view.set_registered(is_registered=False)
+
     def reconcile(self) -> None:
         """Report what the log does not know yet."""
         view = self._view
@@ -81,7 +93,7 @@ class Reporter:
         if not view.is_registered:
             self._register()
         elif row.state is NodeState.LOST or row.boot != view.boot:
-            view.is_registered = False
+            self.register_again()
             self._register()
         elif view.are_units_read and view.is_current:
             # With a fence device for this node its units need no fuse, and run on without a quorum. A fuse
@@ -91,22 +103,23 @@ class Reporter:
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()
             self._report_devices()
-            for unit in view.claims.pending:
+            for unit in self._per_node.pending_claims:
                 self.unit_seen(unit)
-            view.claims.pending.clear()
+            self._per_node.claims_reported()
 
     def _register(self, *, has_watchdog: bool | None = None) -> None:
         if self._is_registering:
             return
         self._is_registering = True
         view = self._view
-        view.is_announcing_watchdog = bool(has_watchdog)
+        view.set_announcing_watchdog(is_announcing=bool(has_watchdog))
 
         def settled(change: Change | None) -> None:
-            self._is_registering = view.is_announcing_watchdog = False
+            self._is_registering = False
+            view.set_announcing_watchdog(is_announcing=False)
             if change is not None and not change.refusal:
-                view.is_registered = True
-                view.enqueue([*view.specs, *view.state.rows])
+                view.set_registered(is_registered=True)
+                view.outbox.enqueue([*view.specs, *view.state.rows])
                 self._tell_again()
 
         row = view.state.nodes[view.me]
@@ -147,7 +160,7 @@ class Reporter:
         for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
             if view.me in view.row(unit).observed:
                 self.unit_seen(unit)  # its news may have come while this agent knew no annotation of it
-        news = [unit for unit in sorted([*changed, *gone]) if not view.is_stale(unit)]
+        news = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
         if len(news) < len(changed) + len(gone):
             self._compared = None  # whether the rest runs is known when it was read
         if not news:
@@ -174,14 +187,14 @@ class Reporter:
 
     def _report_devices(self) -> None:
         view = self._view
-        if self.devices is None or self._is_reporting or view.state.nodes[view.me].fences == self.devices:
+        if self._devices is None or self._is_reporting or view.state.nodes[view.me].fences == self._devices:
             return
         self._is_reporting = True
 
         def settled(_: Change | None) -> None:
             self._is_reporting = False
 
-        self._proposals.put(ReportDevices(node=view.me, targets=self.devices), settled)
+        self._proposals.put(ReportDevices(node=view.me, targets=self._devices), settled)
 
     def unit_seen(self, unit: UnitName) -> None:
         """Take a unit's state for the next report; one that cannot be read is none."""
@@ -190,7 +203,9 @@ class Reporter:
         self._note_stop(unit)
         active = self._state(unit)
         view = self._view
-        if unit in view.specs and (unit in view.claims.pending or self._observed.get(unit) != active):
+        if unit in view.specs and (
+            unit in self._per_node.pending_claims or self._observed.get(unit) != active
+        ):
             self._observe(unit, active)
             is_awaited = active == "activating" and unit in view.state.edges.before
             is_urgent = is_contested(view, unit) or (is_awaited and not view.is_exclusive(unit))
@@ -206,7 +221,7 @@ class Reporter:
     def _note_stop(self, unit: UnitName) -> None:
         """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
         view, seen = self._view, self._view.observed(unit)
-        if unit in view.claims.requested_stops:
+        if unit in self._per_node.requested_stops:
             self._stopped.pop(unit, None)
         elif (
             seen.job == "stop"
@@ -222,7 +237,7 @@ class Reporter:
 
         What it has held for that stop may have been started since.
         """
-        if unit in self._view.claims.requested_stops:
+        if unit in self._per_node.requested_stops:
             return self._observed[unit] in UP_STATES
         return unit in self._stopped
 
@@ -236,8 +251,8 @@ class Reporter:
         if seen.sub == AUTO_RESTART:
             return AUTO_RESTART
         has_run = self._observed.get(unit, "inactive") not in DOWN_STATES
-        edges, claims = self._view.state.edges, self._view.claims
-        is_awaited = has_run or unit in (claims.pending if unit in edges.conflicts else edges.before)
+        edges, claims = self._view.state.edges, self._per_node.pending_claims
+        is_awaited = has_run or unit in (claims if unit in edges.conflicts else edges.before)
         if is_awaited and seen.is_still and seen.is_called and not self._view.is_exclusive(unit):
             return "activating"
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
@@ -251,7 +266,7 @@ class Reporter:
         is_awaited = row.is_wanted and (
             view.me not in row.observed or self._oneshot_results.untold(unit) is not None
         )
-        if is_awaited and view.observed(unit).is_gone and not view.is_being_started(unit):
+        if is_awaited and view.observed(unit).is_gone and not view.jobs.is_being_started(unit):
             self._observe(unit, self._state(unit))
             self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
@@ -275,7 +290,7 @@ class Reporter:
     def _is_news(self, row: Row, active: str) -> bool:
         """Whether the log does not know yet; that a found copy is down it may have known before."""
         me = self._view.me
-        is_unsure = row.unit in self._view.claims.releasing or (me in row.found and active in DOWN_STATES)
+        is_unsure = row.unit in self._releasing_claims or (me in row.found and active in DOWN_STATES)
         return (
             row.observed.get(me) != active or is_unsure or self._oneshot_results.untold(row.unit) is not None
         )
@@ -289,10 +304,10 @@ class Reporter:
         view = self._view
         if active not in DOWN_STATES:
             return False
-        if is_contested(view, unit) and (unit in view.open_gates or view.is_stale(unit)):
+        if is_contested(view, unit) and (unit in view.open_gates or view.jobs.is_stale(unit)):
             return True
         is_first = view.me not in view.row(unit).observed and not view.is_exclusive(unit)
-        return is_first and view.is_being_started(unit) and not view.observed(unit).job
+        return is_first and view.jobs.is_being_started(unit) and not view.observed(unit).job
 
     def tick(self) -> None:
         """Commit the observations that are due."""
@@ -318,7 +333,7 @@ class Reporter:
         if changed:
             self._is_observing = True
             ended = (one.unit for one in changed if one.active in DOWN_STATES)
-            view.claims.releasing.update({unit: None for unit in ended if is_contested(view, unit)})
+            self._releasing_claims.update({unit: None for unit in ended if is_contested(view, unit)})
             report = Observe(node=view.me, observations=changed, applied=view.state.applied)
             self._proposals.put(report, self._observed_settled)
 
@@ -328,4 +343,4 @@ class Reporter:
         if change is None:
             self._observe_at = self._observe_at or Usec(self._view.now + OBSERVE_USEC)
         else:
-            self._view.claims.releasing.clear()
+            self._releasing_claims.clear()

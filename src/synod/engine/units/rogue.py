@@ -63,7 +63,7 @@ class RogueInstances:
     def _stop(self, unit: UnitName, seen: LocalUnit) -> None:
         is_going = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_shutting_down
         if not is_going and unit not in self._view.stop_failed:
-            self._view.stop(unit)
+            self._view.jobs.stop(unit)
 
     def _alarm(self, unit: UnitName, row: Row, seen: LocalUnit) -> None:
         holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
@@ -76,5 +76,5 @@ class RogueInstances:
             self._stop(unit, seen)
 
     def _tell(self, message: MessageId, text: str, unit: UnitName) -> None:
-        self._view.report(message, PRIORITY_ERROR, text, unit or None)
+        self._view.outbox.report(message, PRIORITY_ERROR, text, unit or None)
         self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)

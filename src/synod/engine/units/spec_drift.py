@@ -25,23 +25,20 @@ class SpecDrift:
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._is_leading = False
         self._differing: dict[UnitName, tuple[str, object]] = {}
         self._conflicts: dict[UnitName, str] = {}
 
-    def lead(self, *, is_leading: bool) -> None:
-        """Take office or leave it: a new leader repeats no alarm that the log has."""
-        if is_leading and not self._is_leading:
-            self._conflicts = {alarm.unit: alarm.text for _, alarm in self._view.state.alarms}
-            self._view.enqueue(unit for unit, row in self._view.state.rows.items() if row.found)
-        self._is_leading = is_leading
+    def became_leader(self) -> None:
+        """Check the pre-existing instances for conflicts, without repeating the alarms in the log."""
+        self._conflicts = {alarm.unit: alarm.text for _, alarm in self._view.state.alarms}
+        self._view.outbox.enqueue(unit for unit, row in self._view.state.rows.items() if row.found)
 
     def reconcile(self, unit: UnitName) -> None:
         """Look at a unit that something has touched."""
         row = self._view.state.rows.get(unit)
         if row is not None:
             self._look_at_own(row)
-            if self._is_leading:
+            if self._view.is_leading:
                 self._look_for_conflict(row)
 
     def _look_at_own(self, row: Row) -> None:
@@ -55,7 +52,7 @@ class SpecDrift:
                 "nothing of it is started here. Make them equal, or choose this one with: "
                 f"synodctl adopt {unit} --from {self._view.me}"
             )
-            self._view.report(MessageId.SPEC_DIFFERS, PRIORITY_WARNING, text, unit)
+            self._view.outbox.report(MessageId.SPEC_DIFFERS, PRIORITY_WARNING, text, unit)
 
     def _look_for_conflict(self, row: Row) -> None:
         state = self._view.state
@@ -64,5 +61,5 @@ class SpecDrift:
             self._conflicts.pop(row.unit, None)
         elif self._conflicts.get(row.unit) != text:
             self._conflicts[row.unit] = text
-            self._view.report(MessageId.UNIT_CONFLICT, PRIORITY_ERROR, text, row.unit)
+            self._view.outbox.report(MessageId.UNIT_CONFLICT, PRIORITY_ERROR, text, row.unit)
             self._proposals.put(Alarm(node=self._view.me, unit=row.unit, text=text), lambda _: None)

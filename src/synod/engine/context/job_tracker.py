@@ -1,0 +1,139 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Tracks the requests that this node has sent to PID 1: its jobs, and its requests to read a unit again.
+
+PID 1 does not say who asked for a job. So before the node stops an annotated unit it writes a *stop mark* to
+/run, which tells this agent and its successor that the stop is not an administrator's request.
+
+A unit is *stale* from invalidate() until PID 1 has answered that request. Its observed state may be older
+than this node's last action, so it does not prove that the unit is down.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from synod.base.ids import UnitName
+from synod.base.usec import Usec
+from synod.engine.context.outbox import Outbox
+from synod.engine.protocol.effects import MarkStop, RefreshUnit, RunJob, UnmarkStop
+from synod.model.unit_state import LocalUnit
+
+
+class JobTracker:
+    """This node's unfinished jobs, its stop marks and its stale units."""
+
+    def __init__(
+        self,
+        outbox: Outbox,
+        stops: Iterable[UnitName],
+        now: Callable[[], Usec],
+        observed: Callable[[UnitName], LocalUnit],
+    ) -> None:
+        """``stops`` are the stop marks that an earlier agent of this boot left behind."""
+        self._outbox: Final = outbox
+        self._now: Final = now
+        self._observed: Final = observed
+        self._last_job = 0
+        self._starts: dict[int, UnitName] = {}
+        """Jobs that may start a unit: every type but ``stop``."""
+        self._automatic: dict[int, UnitName] = {}
+        """The subset of ``_starts`` that no administrator requested."""
+        self._stops: dict[int, UnitName] = {}
+        """Stop jobs of annotated units."""
+        self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
+        """When each mark was written, oldest first."""
+        self._last_refresh = 0
+        self._stale: Final[dict[UnitName, int]] = {}
+        self.stale: Final[Mapping[UnitName, int]] = self._stale
+        """Stale units, each with the number of its latest refresh request."""
+
+    # Jobs
+
+    def run(self, verb: str, unit: UnitName, *, is_ordered: bool = False) -> int:
+        """Ask PID 1 for a job of the type ``verb``, and return this node's number for it.
+
+        ``is_ordered`` marks a job that an administrator requested (synodctl restart).
+        """
+        job = self._last_job = self._last_job + 1
+        if verb != "stop":
+            self._starts[job] = unit
+        if verb != "stop" and not is_ordered:
+            self._automatic[job] = unit
+        self._outbox.put(RunJob(job=job, verb=verb, unit=unit))
+        return job
+
+    def stop(self, unit: UnitName) -> int:
+        """Write the stop mark of an annotated unit, ask for its stop job, and return the job's number."""
+        if unit not in self._stop_marks:
+            self._stop_marks[unit] = self._now()
+            self._outbox.put(MarkStop(unit=unit))
+            self._outbox.enqueue([unit])
+        job = self.run("stop", unit)
+        self._stops[job] = unit
+        return job
+
+    def job_done(self, job: int) -> None:
+        """Forget a finished job."""
+        self._starts.pop(job, None)
+        self._automatic.pop(job, None)
+        unit = self._stops.pop(job, None)
+        if unit is not None:
+            self.unmark_if_stopped(self._observed(unit))
+
+    def is_automatic_start(self, job: int) -> bool:
+        """Whether an unfinished job may start a unit, and no administrator requested it."""
+        return job in self._automatic
+
+    def is_stop(self, job: int) -> bool:
+        """Whether an unfinished job stops an annotated unit."""
+        return job in self._stops
+
+    def is_being_started(self, unit: UnitName) -> bool:
+        """Whether this node has an unfinished job that may start the unit."""
+        return unit in self._starts.values()
+
+    def is_started_automatically(self, unit: UnitName) -> bool:
+        """Whether the unit has such a job that no administrator requested; that job pulls nothing in."""
+        return unit in self._automatic.values()
+
+    def is_being_stopped(self, unit: UnitName) -> bool:
+        """Whether this node has an unfinished job from stop() for the unit."""
+        return unit in self._stops.values()
+
+    # Stop marks
+
+    def is_own_stop(self, unit: UnitName) -> bool:
+        """Whether this agent or an earlier agent of this boot asked for the unit's stop job."""
+        return unit in self._stop_marks
+
+    @property
+    def stopping_since(self) -> Usec | None:
+        """When the oldest stop mark was written: 0 if by an earlier agent, None if there is no mark."""
+        return next(iter(self._stop_marks.values()), None)
+
+    def unmark_if_stopped(self, unit: LocalUnit) -> bool:
+        """Remove the unit's stop mark if its last stop job has ended; return whether a mark was removed."""
+        name = unit.unit
+        is_over = not unit.is_unclear and unit.job != "stop"
+        if not is_over or name not in self._stop_marks or name in self._stops.values():
+            return False
+        del self._stop_marks[name]
+        self._outbox.put(UnmarkStop(unit=name))
+        return True
+
+    # Stale units
+
+    def invalidate(self, unit: UnitName) -> None:
+        """Mark a unit as stale, and ask PID 1 for its state."""
+        self._last_refresh += 1
+        self._stale[unit] = self._last_refresh
+        self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit))
+
+    def refreshed(self, request: int) -> None:
+        """Note that PID 1 answered a refresh request. A unit that was invalidated again stays stale."""
+        for unit in [unit for unit, number in self._stale.items() if number == request]:
+            del self._stale[unit]
+            self._outbox.enqueue([unit])
+
+    def is_stale(self, unit: UnitName) -> bool:
+        """Whether the unit may have started, or may have a new job, without this node having observed it."""
+        return unit in self._stale
