@@ -7,6 +7,13 @@ systemd's CATALOG.
 """
 
 from enum import StrEnum
+from typing import Final
+
+# Values of PRIORITY= in a journal record. Source: syslog(3).
+PRIORITY_ERROR: Final = 3
+PRIORITY_WARNING: Final = 4
+PRIORITY_NOTICE: Final = 5
+PRIORITY_INFO: Final = 6
 
 
 class MessageId(StrEnum):

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Final, assert_never
 
 from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec, sooner
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction, LogAdapter
 from synod.engine.cluster.suspicion import Suspicions
@@ -49,7 +49,6 @@ from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
 """Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""
-PRIORITY_ERROR: Final = 3
 
 
 class Node:
@@ -215,17 +214,13 @@ class Node:
             case events.UnitRefreshed(refresh_id=refresh_id, unit=unit):
                 self._see(unit)
                 self.view.jobs.refreshed(refresh_id)
-            case events.JobDone(job=job, result=result, unit=unit, text=text):
+            case events.JobDone(job=job, result=result, unit=unit):
                 self._see(unit)
+                # These two components watch all jobs, and ask the tracker before it forgets the job.
                 components.stop_failures.job_done(job, result, unit)
                 if self.view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
-                self.view.jobs.job_done(job)
-                components.watchdog.job_done(job)
-                components.exclusive.job_done(job, result, text, unit.unit)
-                components.mirrors.job_done(job, result)
-                components.barriers.job_done(job)
-                components.remote_jobs.job_done(job, result, text)
+                self.view.jobs.job_done(event)
             case events.SpecsLoaded(specs=specs, units=units):
                 now = {spec.unit: spec for spec in specs}
                 gone = [unit for unit in self.view.specs if unit not in now]

@@ -209,6 +209,8 @@ def test_what_has_left_a_process_behind_is_stopped_once(monkeypatch: pytest.Monk
     behave(world, "app", linger_usec=2 * SEC)
     behave(world, "db", start_usec=4 * SEC)
     stops, stop = [], JobTracker.stop
-    monkeypatch.setattr(JobTracker, "stop", lambda jobs, unit: stops.append(unit) or stop(jobs, unit))
+    monkeypatch.setattr(
+        JobTracker, "stop", lambda jobs, unit, *rest: stops.append(unit) or stop(jobs, unit, *rest)
+    )
     end_db(world, "crash")
     assert (world.wait(call).answer, stops) == ("done", [u("app")])

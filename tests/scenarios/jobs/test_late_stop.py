@@ -11,7 +11,7 @@ from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.jobs.stop import StopOrigin
-from synod.engine.protocol.events import JobDropped
+from synod.engine.protocol.events import JobDone, JobDropped
 from synod.engine.protocol.requests import HoldRequest, MoveTo, RestartUnits, StartUnits
 from synod.model.commands import Desired
 from synod.model.unit_state import LocalUnit, bound_of, mirror_of
@@ -116,7 +116,7 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
     if cause.endswith(("of any unit", "of its provider")):
         view.jobs.stop(u("other" if "any" in cause else "db"))
     if cause.endswith(("of a mirror", "of its bound target")):
-        mirror_stops.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit)
+        mirror_stops.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit, lambda _: None)
     question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC))
     assert StopOrigin(view, mirror_stops).is_first(question) is is_first
     assert not StopOrigin(view, mirror_stops).is_first(replace(question, since=None))
@@ -131,12 +131,12 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
     mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(10 * SEC)
     view.set_observed(BOUND)
-    job = mirror_stops.stop(u("db"), BOUND.unit)
+    job = mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
     view.now = Usec(view.now + 4 * MSEC)
     if is_over:
         view.set_observed(replace(BOUND, active="inactive"))
-        mirror_stops.job_done(job)
-    mirror_stops.stop(u("db"), second(u("db")))
+        view.jobs.job_done(JobDone(job=job, result="done", unit=view.observed(BOUND.unit)))
+    mirror_stops.stop(u("db"), second(u("db")), lambda _: None)
     view.jobs.stop(u("web"))
     question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
     assert not StopOrigin(view, mirror_stops).is_first(question)
@@ -145,10 +145,11 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
 def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
     mirror_stops, view.specs, view.now = MirrorStops(view), {u("web"): BOUND_WEB}, Usec(SEC)
-    mirror_stops.job_done(mirror_stops.stop(u("db"), BOUND.unit))
+    job = mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
+    view.jobs.job_done(JobDone(job=job, result="done", unit=view.observed(BOUND.unit)))
     view.set_observed(BOUND)
     view.now = Usec(10 * SEC)
-    mirror_stops.stop(u("db"), BOUND.unit)
+    mirror_stops.stop(u("db"), BOUND.unit, lambda _: None)
     assert StopOrigin(view, mirror_stops).is_first(
         HoldRequest(unit=u("web"), job="stop", since=Usec(9 * SEC))
     )

@@ -38,7 +38,7 @@ def answers_barriers_at_once(patch: Patch) -> None:
 
 def serves_barriers_without_waiting(patch: Patch) -> None:
     patch.setattr(StopBarriers, "_is_in_the_way", lambda self, provider, unit: False)
-    patch.setattr(StopBarriers, "job_done", lambda self, job: None)
+    patch.setattr(StopBarriers, "_stop_done", lambda self, done: None)
     serve = StopBarriers._serve_further
 
     def serve_further(self: StopBarriers, served: object) -> None:

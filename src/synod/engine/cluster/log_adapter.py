@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from synod.base.ids import Index, NodeName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_NOTICE, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Send
@@ -31,8 +31,6 @@ from synod.model.state import Change
 
 GIVE_WAY_USEC: Final = Usec(1 * USEC_PER_SEC)
 """Between two attempts of a witness to give way."""
-PRIORITY_WARNING = 4
-PRIORITY_NOTICE = 5
 GROWTH_BYTES_MIN: Final = 1 << 20
 """Entries after which a small state is worth a snapshot: some thousands, which a start applies anew."""
 ROWS_MAX: Final = 500

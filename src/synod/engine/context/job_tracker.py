@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Tracks the requests that this node has sent to PID 1: its jobs, and its requests to read a unit again.
 
+A component that asks for a job may pass a callback. The tracker calls it once, when the job has ended.
+
 PID 1 does not say who asked for a job. So before the node stops an annotated unit it writes a *stop mark* to
 /run, which tells this agent and its successor that the stop is not an administrator's request.
 
@@ -15,7 +17,11 @@ from synod.base.ids import UnitName
 from synod.base.usec import Usec
 from synod.engine.context.outbox import Outbox
 from synod.engine.protocol.effects import MarkStop, RefreshUnit, RunJob, UnmarkStop
+from synod.engine.protocol.events import JobDone
 from synod.model.unit_state import LocalUnit
+
+OnDone = Callable[[JobDone], None]
+"""Receives the result of a job, after the tracker has forgotten the job."""
 
 
 class JobTracker:
@@ -39,6 +45,7 @@ class JobTracker:
         """The subset of ``_starts`` that no administrator requested."""
         self._stops: dict[int, UnitName] = {}
         """Stop jobs of annotated units."""
+        self._owners: dict[int, OnDone] = {}
         self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
         """When each mark was written, oldest first."""
         self._last_refresh = 0
@@ -48,7 +55,9 @@ class JobTracker:
 
     # Jobs
 
-    def run(self, verb: str, unit: UnitName, *, is_ordered: bool = False) -> int:
+    def run(
+        self, verb: str, unit: UnitName, on_done: OnDone | None = None, *, is_ordered: bool = False
+    ) -> int:
         """Ask PID 1 for a job of the type ``verb``, and return this node's number for it.
 
         ``is_ordered`` marks a job that an administrator requested (synodctl restart).
@@ -58,26 +67,32 @@ class JobTracker:
             self._starts[job] = unit
         if verb != "stop" and not is_ordered:
             self._automatic[job] = unit
+        if on_done is not None:
+            self._owners[job] = on_done
         self._outbox.put(RunJob(job=job, verb=verb, unit=unit))
         return job
 
-    def stop(self, unit: UnitName) -> int:
+    def stop(self, unit: UnitName, on_done: OnDone | None = None) -> int:
         """Write the stop mark of an annotated unit, ask for its stop job, and return the job's number."""
         if unit not in self._stop_marks:
             self._stop_marks[unit] = self._now()
             self._outbox.put(MarkStop(unit=unit))
             self._outbox.enqueue([unit])
-        job = self.run("stop", unit)
+        job = self.run("stop", unit, on_done)
         self._stops[job] = unit
         return job
 
-    def job_done(self, job: int) -> None:
-        """Forget a finished job."""
+    def job_done(self, done: JobDone) -> None:
+        """Forget a finished job, and pass its result to the component that asked for it."""
+        job = done.job
         self._starts.pop(job, None)
         self._automatic.pop(job, None)
         unit = self._stops.pop(job, None)
         if unit is not None:
             self.unmark_if_stopped(self._observed(unit))
+        on_done = self._owners.pop(job, None)
+        if on_done is not None:
+            on_done(done)
 
     def is_automatic_start(self, job: int) -> bool:
         """Whether an unfinished job may start a unit, and no administrator requested it."""

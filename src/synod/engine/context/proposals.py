@@ -10,9 +10,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import NodeName, UnitName
+from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
+from synod.engine.context.view import NO_UNIT, NodeView
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import Command, Desired, SetDesired, encode_command
+from synod.model.commands import Alarm, Command, Desired, SetDesired, encode_command
 from synod.model.state import Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -108,3 +110,21 @@ class Proposals:
 
     def _send(self, sequence: int, payload: bytes) -> None:
         self._propose(ReqId(client=self._client, boot=self._boot, seq=sequence), payload)
+
+
+def alarm(
+    view: NodeView,
+    proposals: Proposals,
+    message_id: MessageId,
+    text: str,
+    unit: UnitName = NO_UNIT,
+    *,
+    node: NodeName | None = None,
+    priority: int = PRIORITY_ERROR,
+) -> None:
+    """Write a journal record here, and propose the same text as an alarm that every node can show.
+
+    The alarm is about ``unit``, if given, on ``node``, which defaults to this node.
+    """
+    view.outbox.report(message_id, priority, text, unit or None)
+    proposals.put(Alarm(node=node or view.me, unit=unit, text=text), lambda _: None)

@@ -10,7 +10,9 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.context.job_tracker import OnDone
 from synod.engine.context.view import NodeView
+from synod.engine.protocol.events import JobDone
 
 NEWS_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long after a target's stop PID 1 may tell of the starts that it has called off with it."""
@@ -21,8 +23,8 @@ class MirrorStops:
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
-        self._jobs: dict[int, tuple[UnitName, UnitName]] = {}
-        """The provider and the target of each."""
+        self._stopping: list[UnitName] = []
+        """The provider and the target of each unfinished stop job; a name may occur several times."""
         self._begun: dict[UnitName, Usec] = {}
         """By provider its last stop; by target the first one since that was up."""
         self._ended: dict[UnitName, Usec] = {}
@@ -39,14 +41,20 @@ class MirrorStops:
         """Record that a unit is stopped with a provider in case it has started unobserved."""
         self._unseen[unit] = provider
 
-    def stop(self, provider: UnitName, target: UnitName) -> int:
+    def stop(self, provider: UnitName, target: UnitName, on_done: OnDone) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
         view = self._view
-        is_again = target in self._begun and (self._is_stopping(target) or view.observed(target).is_down)
+        is_again = target in self._begun and (target in self._stopping or view.observed(target).is_down)
         self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), view.now)
-        job = view.jobs.run("stop", target)
-        self._jobs[job] = (provider, target)
-        return job
+        self._stopping += (provider, target)
+
+        def stopped(done: JobDone) -> None:
+            for name in (provider, target):
+                self._stopping.remove(name)
+                self._ended[name] = view.now
+            on_done(done)
+
+        return view.jobs.run("stop", target, stopped)
 
     def begun(self, target: UnitName) -> Usec:
         """Say since when this agent has been stopping a target, or was last; 0 if it never has."""
@@ -55,15 +63,7 @@ class MirrorStops:
     def was_stopping(self, target: UnitName, at: Usec) -> bool:
         """Whether the stop of a target was under way at some time, as far as this agent has heard."""
         has_begun = target in self._begun and self._begun[target] <= at
-        return has_begun and (self._is_stopping(target) or self._ended[target] >= at)
-
-    def _is_stopping(self, name: UnitName) -> bool:
-        return any(name in names for names in self._jobs.values())
-
-    def job_done(self, job: int) -> None:
-        """Note that a job ended, whoever asked for it."""
-        for name in self._jobs.pop(job, ()):
-            self._ended[name] = self._view.now
+        return has_begun and (target in self._stopping or self._ended[target] >= at)
 
     def is_shut_out(self, unit: UnitName) -> bool:
         """Whether a unit is down, or waits at its closed gate."""
@@ -94,4 +94,4 @@ class MirrorStops:
         """Whether news may still come of what a stop has done that was not over before ``since``."""
         long_ago = self._view.now - NEWS_USEC
         lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)
-        return any(self._is_stopping(name) or self._ended[name] >= since for name in lately)
+        return any(name in self._stopping or self._ended[name] >= since for name in lately)

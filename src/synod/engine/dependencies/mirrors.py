@@ -8,6 +8,7 @@ What an exclusive unit requires has neither: the gate waits for it, and the barr
 """
 
 from collections.abc import Container, Mapping
+from functools import partial
 from typing import Final
 
 from synod.base.ids import UnitName
@@ -18,6 +19,7 @@ from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import RemoveUp, WriteUp
+from synod.engine.protocol.events import JobDone
 from synod.model.saved_state import BLANK, SavedState
 from synod.model.unit_state import bound_of, mirror_of
 
@@ -38,10 +40,8 @@ class Mirrors:
         self._barriers = barriers
         self._saved = saved
         self._files: dict[UnitName, None] = dict.fromkeys(known)
-        self._jobs: dict[int, UnitName] = {}
-        self._unbinding: dict[int, UnitName] = {}
-        """Stop jobs of bound targets."""
-        self._busy: dict[UnitName, None] = {}
+        self._busy: dict[UnitName, int] = {}
+        """The number of unfinished jobs for the targets of each provider."""
         self._idle_since: dict[UnitName, Usec] = {}
         self._fallen: dict[UnitName, dict[UnitName, None]] = {}
         """Providers whose bound targets have gone down with them; and the users seen to be down since."""
@@ -255,23 +255,19 @@ class Mirrors:
         return provider in self._files
 
     def _run(self, verb: str, provider: UnitName, unit: UnitName) -> None:
-        job = (
-            self._barriers.mirror_stops.stop(provider, unit)
-            if verb == "stop"
-            else self._view.jobs.run(verb, unit)
-        )
-        self._jobs[job] = provider
-        self._busy[provider] = None
-        if verb == "stop" and unit == bound_of(provider):
-            self._unbinding[job] = unit
+        on_done = partial(self._job_done, verb, provider, unit)
+        if verb == "stop":
+            self._barriers.mirror_stops.stop(provider, unit, on_done)
+        else:
+            self._view.jobs.run(verb, unit, on_done)
+        self._busy[provider] = self._busy.get(provider, 0) + 1
 
-    def job_done(self, job: int, result: str) -> None:
-        """Note that a job ended; one provider has one pair of jobs at a time (race 3)."""
-        bound = self._unbinding.pop(job, None)
-        if bound is not None and result != "unknown":  # also if a dependent's next start has cancelled it
-            self._saved.leave(bound, BLANK)
-        provider = self._jobs.pop(job, None)
-        if provider is not None and provider not in self._jobs.values():
+    def _job_done(self, verb: str, provider: UnitName, unit: UnitName, done: JobDone) -> None:
+        """Reconcile a provider after its last job; it has one pair of jobs at a time (race 3)."""
+        if verb == "stop" and unit == bound_of(provider) and done.result != "unknown":
+            self._saved.leave(unit, BLANK)  # also if the next start of a dependent has canceled the job
+        self._busy[provider] -= 1
+        if not self._busy[provider]:
             del self._busy[provider]
             self._view.outbox.enqueue([provider])
 

@@ -9,6 +9,7 @@ from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.restart_deps import RestartDependencies
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.protocol.events import JobDone
 from synod.model.commands import Desired
 from synod.model.unit_state import DOWN_JOBS, DOWN_STATES, hold_of
 
@@ -46,7 +47,7 @@ class Publisher:
                 and not is_coming
                 and not view.is_shutting_down
             ):
-                self._holds[unit] = view.jobs.run("start", hold_of(unit))
+                self._holds[unit] = view.jobs.run("start", hold_of(unit), self._hold_done)
         if is_held or not seen.is_up or unit not in view.open_gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
         # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
@@ -80,6 +81,7 @@ class Publisher:
         is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
         return view.jobs.is_being_stopped(unit) or (is_unwanted and view.jobs.is_being_started(unit))
 
-    def job_lost(self, job: int) -> None:
-        """Note that PID 1 may never have taken a job."""
-        self._holds = {unit: number for unit, number in self._holds.items() if number != job}
+    def _hold_done(self, done: JobDone) -> None:
+        """Allow another start of a hold if PID 1 may never have received the job."""
+        if done.result == "unknown":
+            self._holds = {unit: job for unit, job in self._holds.items() if job != done.job}

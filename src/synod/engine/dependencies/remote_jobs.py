@@ -7,6 +7,7 @@ node on which it began: so it ends, however the annotations go round in circles.
 """
 
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from synod.base.exits import ExitStatus
@@ -15,6 +16,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Reply
+from synod.engine.protocol.events import JobDone
 from synod.engine.protocol.messages import RemoteJob, RemoteJobDone
 from synod.model.commands import NodeState
 
@@ -56,7 +58,8 @@ class RemoteJobs:
         self._readiness = readiness
         self._count = 0
         self._given: dict[int, _Given] = {}
-        self._taken: dict[int, tuple[NodeName, int]] = {}
+        self._taken: set[tuple[NodeName, int]] = set()
+        """The sender and the number of each remote job that is running here."""
         self._passed: dict[UnitName, None] = {}
         """Units reloaded here because others were: that is not passed on again."""
 
@@ -105,7 +108,7 @@ class RemoteJobs:
 
     def take(self, peer: NodeName, order: RemoteJob) -> None:
         """Carry out an order, once however often it arrives."""
-        if order.verb not in VERBS or (peer, order.order) in self._taken.values():
+        if order.verb not in VERBS or (peer, order.order) in self._taken:
             return
         is_unread = not self._view.are_units_read and self._view.me in self._view.row(order.unit).reports
         if order.unit not in self._view.specs and not is_unread:
@@ -114,14 +117,13 @@ class RemoteJobs:
             if order.verb == WITH:
                 self._passed[order.unit] = None
             verb = "reload" if order.verb == WITH else order.verb
-            job = self._view.jobs.run(verb, order.unit, is_ordered=verb == "restart")
-            self._taken[job] = (peer, order.order)
+            on_done = partial(self._job_done, peer, order.order)
+            self._view.jobs.run(verb, order.unit, on_done, is_ordered=verb == "restart")
+            self._taken.add((peer, order.order))
 
-    def job_done(self, job: int, result: str, text: str) -> None:
-        """Answer the order whose job ended."""
-        taken = self._taken.pop(job, None)
-        if taken is not None:
-            self._answer(*taken, text or result)
+    def _job_done(self, peer: NodeName, order: int, done: JobDone) -> None:
+        self._taken.remove((peer, order))
+        self._answer(peer, order, done.text or done.result)
 
     def _answer(self, peer: NodeName, order: int, result: str) -> None:
         if peer == self._view.me:

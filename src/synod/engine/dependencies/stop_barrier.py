@@ -30,6 +30,7 @@ from synod.engine.dependencies.graph import (
 from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.protocol.effects import Extend, Reply
+from synod.engine.protocol.events import JobDone
 from synod.engine.protocol.messages import Barrier, BarrierDone
 from synod.log.protocol.interface import LogCore
 from synod.model.commands import Desired, NodeState
@@ -313,7 +314,7 @@ class StopBarriers:
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
-                served.jobs[self.mirror_stops.stop(message.unit, target.unit)] = None
+                served.jobs[self.mirror_stops.stop(message.unit, target.unit, self._stop_done)] = None
         for name in fallen:
             if self.mirror_stops.is_shut_out(name):
                 continue
@@ -323,18 +324,15 @@ class StopBarriers:
             note = self.note_stopped_by if is_seen else self.mirror_stops.note_unseen
             note(name, message.unit)
             if self._may_stop(name):
-                served.jobs[view.jobs.stop(name)] = None
+                served.jobs[view.jobs.stop(name, self._stop_done)] = None
         view.outbox.enqueue([message.unit])
         return self._serve_further(served)
 
-    def job_done(self, job: int) -> None:
-        """Note that a job ended, whoever asked for it."""
-        self.mirror_stops.job_done(job)
-        if job in self._restarts:
-            self._view.outbox.enqueue(self._restarts.pop(job)[:1])
+    def _stop_done(self, done: JobDone) -> None:
+        """Continue with the barrier that asked for a stop job, unless that barrier has ended."""
         for served in list(self._served.values()):
-            if job in served.jobs:
-                del served.jobs[job]
+            if done.job in served.jobs:
+                del served.jobs[done.job]
                 self._serve_further(served)
 
     def unit_seen(self) -> None:
@@ -399,7 +397,7 @@ class StopBarriers:
             is_due = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
             if is_due and not seen.is_unclear and self._may_stop(name):
                 self.note_stopped_by(name, served.unit)
-                served.jobs[self._view.jobs.stop(name)] = None
+                served.jobs[self._view.jobs.stop(name, self._stop_done)] = None
 
     def _may_stop(self, unit: UnitName) -> bool:
         """Whether what depends on a dependent is asked: what ran on after a stop has no hold that would."""
@@ -417,12 +415,16 @@ class StopBarriers:
         for name in earlier(self._view, unit):
             # In the place of a stop job a restart would not wait for the hold, and its barrier.
             if self._view.observed(name).is_up and not self._view.jobs.is_being_stopped(name):
-                self._restarts[self._view.jobs.run("restart", name)] = (name, unit)
+                self._restarts[self._view.jobs.run("restart", name, self._restart_done)] = (name, unit)
                 # Told before the answer to the barrier: the provider waits for it from now on.
                 if self._readiness.exported(name):
                     grant = self._view.grant(name)
                     epoch = grant.epoch if grant is not None else EPOCH_NONE
                     self._readiness.publish(name, epoch, is_up=False, is_stopping=True)
+
+    def _restart_done(self, done: JobDone) -> None:
+        unit, _ = self._restarts.pop(done.job)
+        self._view.outbox.enqueue([unit])
 
     def is_restarted(self, unit: UnitName) -> bool:
         """Whether a unit restarts because of one that comes after it."""

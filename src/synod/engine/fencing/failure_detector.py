@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.cluster.suspicion import Suspicions
 from synod.engine.context.proposals import Proposals
@@ -42,7 +42,6 @@ ANSWER_USEC: Final = Usec(50 * USEC_PER_MSEC)
 """After a stream that fell silent: until a node that lives has answered a datagram, by whichever way."""
 GIVE_WAY_USEC: Final = Usec(1 * USEC_PER_SEC)
 """Between two attempts to give way."""
-PRIORITY_WARNING: Final = 4
 
 
 @dataclass(frozen=True, slots=True)

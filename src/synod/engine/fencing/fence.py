@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_ERROR, PRIORITY_NOTICE, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import NO_UNIT, NodeView
+from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Fence
 from synod.engine.protocol.messages import FenceDone, FenceOrder
-from synod.model.commands import Alarm, Fenced, NodeState, Proof
+from synod.model.commands import Fenced, NodeState, Proof
 from synod.model.rows import NodeRow
 from synod.model.state import ClusterState
 
@@ -23,8 +23,6 @@ RETRY_USEC: Final = Usec(5 * USEC_PER_SEC)
 """After every device has failed."""
 ANSWER_USEC: Final = Usec(60 * USEC_PER_SEC)
 """After which a device that does not answer has failed; slow ones take half a minute."""
-PRIORITY_ERROR: Final = 3
-PRIORITY_NOTICE: Final = 5
 
 
 def hint(name: NodeName) -> str:
@@ -123,8 +121,7 @@ class Fencing:
             return
         case.told = text
         told = f"'{name}' cannot be fenced: {text}. {hint(name)}"
-        self._view.outbox.report(MessageId.FENCING_FAILED, PRIORITY_ERROR, told)
-        self._proposals.put(Alarm(node=name, unit=NO_UNIT, text=told), lambda _: None)
+        alarm(self._view, self._proposals, MessageId.FENCING_FAILED, told, node=name)
 
     def hear_done(self, message: FenceDone) -> None:
         """Take a device's answer."""

@@ -13,17 +13,15 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.proposals import Proposals
+from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.two_node import PAIR
-from synod.model.commands import Alarm
 from synod.model.unit_state import LocalUnit
 
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """From a stop that has failed to the next one; and for what is left of a unit to go."""
-PRIORITY_ERROR: Final = 3
 
 
 class StopFailures:
@@ -119,8 +117,7 @@ class StopFailures:
         text = f"'{unit}' cannot be stopped on {view.me}: {what}; {then}."
         if self._told.get(unit) != text:
             self._told[unit] = text
-            view.outbox.report(MessageId.STOP_FAILED, PRIORITY_ERROR, text, unit)
-            self._proposals.put(Alarm(node=view.me, unit=unit, text=text), lambda _: None)
+            alarm(view, self._proposals, MessageId.STOP_FAILED, text, unit)
 
     @property
     def _are_others_enough(self) -> bool:

@@ -17,15 +17,15 @@ from collections.abc import Iterator
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_ERROR, MessageId
 from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.effects import PingWatchdog, RemoveLease, WriteIncarnation, WriteLease
+from synod.engine.protocol.events import JobDone
 from synod.model.commands import NodeState
 
 WATCHDOG: Final = UnitName("synod-fuse.service")
-PRIORITY_ERROR: Final = 3
 BOUND: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
 """Who has said that it goes, or that its agent does, is taken over from by nobody: no lease, no fuse."""
 
@@ -51,7 +51,8 @@ class WatchdogControl:
         self._view = view
         self._lease = lease
         self._holder = holder
-        self._job: tuple[int, str] | None = None
+        self._job = ""
+        """The type of this node's unfinished job for the watchdog service; empty if there is none."""
         self._lit_at: Usec | None = None
         self._is_damp = False
         """Whether the fuse was started in vain since the last renewal: at once it would only fail again."""
@@ -62,9 +63,7 @@ class WatchdogControl:
     def _is_burning(self) -> bool:
         """Whether the fuse burns, and nobody is about to put it out."""
         watchdog = self._view.observed(WATCHDOG)
-        is_going_out = watchdog.job in ("stop", "restart") or (
-            self._job is not None and self._job[1] == "stop"
-        )
+        is_going_out = watchdog.job in ("stop", "restart") or self._job == "stop"
         return watchdog.active == "active" and not is_going_out
 
     @property
@@ -105,7 +104,7 @@ class WatchdogControl:
         self.refresh()
         if view.is_self_fencing and self._has_watchdog and self._is_covered:
             self._lease.forgo()
-        is_being_lit = self._job is not None and self._job[1] == "start"
+        is_being_lit = self._job == "start"
         view.set_watchdog(
             is_armed=is_being_lit or view.observed(WATCHDOG).active == "active",
             is_protected=view.are_units_read and (self._is_covered or not is_holding),
@@ -151,14 +150,13 @@ class WatchdogControl:
 
     def _run(self, verb: str) -> None:
         # While PID 1 cannot be asked there will be news of the fuse as soon as it can.
-        if self._job is None and not self._view.observed(WATCHDOG).is_unclear:
-            self._job = (self._view.jobs.run(verb, WATCHDOG), verb)
+        if not self._job and not self._view.observed(WATCHDOG).is_unclear:
+            self._job = verb
+            self._view.jobs.run(verb, WATCHDOG, self._job_done)
 
-    def job_done(self, job: int) -> None:
-        """Note that the fuse was lit or put out."""
-        if self._job is not None and job == self._job[0]:
-            was_start, self._job = self._job[1] == "start", None
-            self._is_damp = was_start and not self._is_burning
+    def _job_done(self, _: JobDone) -> None:
+        was_start, self._job = self._job == "start", ""
+        self._is_damp = was_start and not self._is_burning
 
     def _tell(self) -> None:
         if self._was_fresh and not self._lease.is_fresh:

@@ -9,7 +9,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.usec import NEVER, USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
@@ -29,7 +29,7 @@ from synod.engine.jobs.wait import StartWait, StopWait
 from synod.engine.jobs.waiters import STATUS_USEC, Waiters
 from synod.engine.protocol.effects import Extend
 from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
-from synod.engine.units.exclusive import PRIORITY_WARNING, ExclusiveController
+from synod.engine.units.exclusive import ExclusiveController
 from synod.model.commands import StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of

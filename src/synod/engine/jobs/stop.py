@@ -17,9 +17,9 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.proposals import Proposals
+from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import MirrorStops
@@ -30,9 +30,9 @@ from synod.engine.jobs.restart import Restarts
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import HoldRequest
-from synod.engine.units.exclusive import PRIORITY_WARNING, ExclusiveController
+from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.on_exit import ExitReporter
-from synod.model.commands import Alarm, Desired, SetDesired, UnitExited
+from synod.model.commands import Desired, SetDesired, UnitExited
 from synod.model.saved_state import BLANK, SavedState
 from synod.model.state import Change
 from synod.model.unit_state import bound_of, hold_of, mirror_of, subject_of
@@ -288,5 +288,5 @@ class StopRequests:
         unit = self._barriers.unanswered(client)
         if unit is not None and not self._view.observed(unit).is_gone:
             text = f"'{unit}' is stopped before what depends on it on other nodes was down."
-            self._view.outbox.report(MessageId.BARRIER_TIMED_OUT, PRIORITY_WARNING, text, unit)
-            self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)
+            message_id = MessageId.BARRIER_TIMED_OUT
+            alarm(self._view, self._proposals, message_id, text, unit, priority=PRIORITY_WARNING)

@@ -8,7 +8,7 @@ from typing import Final
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_INFO, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import NEWS_USEC
@@ -17,9 +17,7 @@ from synod.engine.jobs.request_state import PendingRequest
 from synod.engine.jobs.resume import Resumption
 from synod.engine.protocol.effects import Reply, ShowStatus, TurnAway
 from synod.engine.protocol.requests import AwaitRequest, GateRequest
-from synod.engine.units.exclusive import PRIORITY_WARNING
 
-PRIORITY_INFO: Final = 6
 STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
 """How long a start takes before anybody is told what it waits for, and how long one text stands at least:
 each costs PID 1 a message, and most starts are over sooner.

@@ -11,7 +11,7 @@ from collections.abc import Container, Iterator
 from typing import Final
 
 from synod.base.ids import Epoch, UnitName
-from synod.base.messages import MessageId
+from synod.base.messages import PRIORITY_NOTICE, MessageId
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
@@ -19,6 +19,7 @@ from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import Prepare
+from synod.engine.protocol.events import JobDone
 from synod.engine.units.exclusive_state import ExclusiveRun, inherited
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
@@ -28,9 +29,6 @@ from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Grant
 from synod.model.saved_state import SavedState
 from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
-
-PRIORITY_WARNING: Final = 4
-PRIORITY_NOTICE: Final = 5
 
 
 class ExclusiveController:
@@ -217,7 +215,7 @@ class ExclusiveController:
         if self._awaits_word(unit):
             return
         run.was_tried, run.was_shut, run.is_overdue = True, False, False
-        run.job = self._view.jobs.run("start", unit)
+        run.job = self._view.jobs.run("start", unit, self._job_done)
         self._view.outbox.report(
             MessageId.UNIT_STARTED, PRIORITY_NOTICE, f"Starting '{unit}', granted by the cluster.", unit
         )
@@ -262,7 +260,7 @@ class ExclusiveController:
         run.was_up = run.was_up or seen.is_up or told in UP_STATES
         self._stop(unit, run, seen)
         if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_shutting_down:
-            run.job, run.is_being_stopped = self._view.jobs.stop(unit), True
+            self._ask_to_stop(unit, run)
         # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
         if (seen.is_gone or is_parked) and run.job is None:
@@ -282,7 +280,10 @@ class ExclusiveController:
             pass
         elif self._barriers.is_clear(unit):
             # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
-            run.job, run.is_being_stopped = self._view.jobs.stop(unit), True
+            self._ask_to_stop(unit, run)
+
+    def _ask_to_stop(self, unit: UnitName, run: ExclusiveRun) -> None:
+        run.job, run.is_being_stopped = self._view.jobs.stop(unit, self._job_done), True
 
     def _ended(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
@@ -295,7 +296,7 @@ class ExclusiveController:
         has_failed = run.ending.ending is StopReason.FAILED
         if has_failed and self._view.row(unit).ends_when_failed and self._view.observed(hold_of(unit)).is_up:
             # OnUnitFailure=stop: a stop job takes its hold down, and that asks for the barrier.
-            run.job, run.is_being_stopped = self._view.jobs.stop(unit), True
+            self._ask_to_stop(unit, run)
         else:
             self._give_back(run, run.ending)
 
@@ -430,17 +431,15 @@ class ExclusiveController:
             run.begin_anew()
         self._view.outbox.enqueue([unit])
 
-    def job_done(self, job: int, result: str, text: str, unit: UnitName) -> None:
-        """Note that a job of the keeper ended, or that PID 1 may never have taken it."""
-        self.per_node.job_done(job, result, unit)
-        if result == "unknown":
-            self._publisher.job_lost(job)
+    def _job_done(self, done: JobDone) -> None:
+        """Record the result of a start or stop job, unless the job belongs to an earlier grant."""
+        unit, result = done.unit.unit, done.result
         run = self._runs.get(unit)
-        if run is None or run.job != job:
+        if run is None or run.job != done.job:
             return
         run.job, run.is_being_stopped = None, False
         run.is_unsure = result == "unknown"
         if result in ("failed", "timeout", "dependency", "error") and self._view.observed(unit).is_gone:
-            run.failure = text or f"its start job ended with result '{result}'"
+            run.failure = done.text or f"its start job ended with result '{result}'"
             if self._view.observed(unit).active == "failed":
                 run.failure = f"result '{self._view.observed(unit).result}'"

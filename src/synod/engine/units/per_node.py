@@ -25,6 +25,7 @@ from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.conflicts import has_claim, is_contested
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.protocol.events import JobDone
 from synod.engine.units.gates import Gates
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
@@ -151,8 +152,6 @@ class PerNodeController:
         self.oneshot_results: Final = OneshotResults(view)
         self._desired: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
-        self._asked: dict[int, str] = {}
-        """Jobs under way, with their types."""
         self.owed: Final = {
             unit: None for unit, saved_state in saved.of_subjects.items() if saved_state.is_owed
         }
@@ -278,7 +277,7 @@ class PerNodeController:
         row, seen = self._view.row(unit), self._view.observed(unit)
         if unit in self.owed and may_start:
             del self.owed[unit]
-            self._asked[self._view.jobs.run("start", unit)] = "start"
+            self._view.jobs.run("start", unit, self._start_done)
             return
         is_paused = unit in self._barriers.stopped_by and not self._start_check.is_held(unit)
         self._desired.setdefault(unit, handled)
@@ -297,14 +296,14 @@ class PerNodeController:
         elif may_start and seen.is_gone and not self._start_check.is_held(unit):
             self._desired[unit] = row.revision
             self._barriers.forget_stopped_by(unit)
-            self._asked[self._view.jobs.run("start", unit)] = "start"
+            self._view.jobs.run("start", unit, self._start_done)
         elif self._view.jobs.is_own_stop(unit):
             return  # its job may not have shown yet
         elif seen.is_up or (seen.active == "activating" and seen.job == "start"):
             self._desired[unit] = row.revision
 
     def _stop(self, unit: UnitName, *, is_said: bool) -> None:
-        self._asked[self._view.jobs.stop(unit)] = "stop"
+        self._view.jobs.stop(unit, self._stop_done)
         if is_said:
             self._requested_stops[unit] = None
 
@@ -321,7 +320,7 @@ class PerNodeController:
             return
         if is_news:
             self._barriers.note_stopped_by(unit, cause)
-            self._asked[view.jobs.stop(unit)] = "stop"
+            view.jobs.stop(unit, self._stop_done)
         elif self._is_started_without(unit, seen, cause):
             overruled[unit], self._held[unit] = list(held), False
             self._barriers.forget_stopped_by(unit)
@@ -397,18 +396,22 @@ class PerNodeController:
         if unit in self._desired:
             self._desired[unit] = self._view.row(unit).revision - 1
 
-    def job_done(self, job: int, result: str, unit: UnitName) -> None:
-        """Note that a job ended, or that PID 1 may never have taken it."""
-        asked = self._asked.pop(job, None)
-        if asked == "stop":
-            self._requested_stops.pop(unit, None)
-        if asked == "start":
-            self.oneshot_results.job_done(unit, result)
-        has_failed = result in ("failed", "timeout") and self._view.observed(unit).is_up
-        # A start that has replaced the stop would be somebody's later word, but for the want of a ticket.
-        is_in_vain = result == "canceled" and any(self._view.row(unit).lacks.values())
-        is_stop_propagated = (
-            asked == "start" and result == "canceled" and self._start_check.is_taken_along(unit)
-        )
-        if asked is not None and (result == "unknown" or has_failed or is_in_vain or is_stop_propagated):
+    def _start_done(self, done: JobDone) -> None:
+        unit = done.unit.unit
+        self.oneshot_results.job_done(unit, done.result)
+        is_canceled_by_provider = done.result == "canceled" and self._start_check.is_taken_along(unit)
+        if is_canceled_by_provider or self._must_repeat(unit, done.result):
             self.resists(unit)
+
+    def _stop_done(self, done: JobDone) -> None:
+        unit = done.unit.unit
+        self._requested_stops.pop(unit, None)
+        if self._must_repeat(unit, done.result):
+            self.resists(unit)
+
+    def _must_repeat(self, unit: UnitName, result: str) -> bool:
+        """Whether a job with this result may have had no effect, so that the request is still open."""
+        has_failed = result in ("failed", "timeout") and self._view.observed(unit).is_up
+        # A start that replaced the stop job would count as a later request, but not without the ticket.
+        lacks_ticket = result == "canceled" and any(self._view.row(unit).lacks.values())
+        return result == "unknown" or has_failed or lacks_ticket

@@ -9,17 +9,13 @@ Law 3: no verdict before the log knows this node's present annotation: until the
        found may be on its way.
 """
 
-from typing import Final
-
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.engine.context.proposals import Proposals
-from synod.engine.context.view import NO_UNIT, NodeView
-from synod.model.commands import Alarm, Desired
+from synod.engine.context.proposals import Proposals, alarm
+from synod.engine.context.view import NodeView
+from synod.model.commands import Desired
 from synod.model.rows import Row
 from synod.model.unit_state import DOWN_JOBS, LocalUnit
-
-PRIORITY_ERROR: Final = 3
 
 
 class RogueInstances:
@@ -32,7 +28,7 @@ class RogueInstances:
 
     def forged(self, text: str) -> None:
         """Tell that somebody wrote a file of the agent's; what was started by it is found by its unit."""
-        self._tell(MessageId.FORGED_FILE, f"{self._view.me}: {text}.", NO_UNIT)
+        alarm(self._view, self._proposals, MessageId.FORGED_FILE, f"{self._view.me}: {text}.")
 
     def forget(self, unit: UnitName) -> None:
         """Note that a unit has a grant."""
@@ -71,10 +67,6 @@ class RogueInstances:
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
         what = "it is stopped" if is_stopped else f"RogueCopy=alarm; stop it there: systemctl stop {unit}"
         text = f"'{unit}' runs on {self._view.me} without a grant, and {held}: {what}."
-        self._tell(MessageId.ROGUE_COPY, text, unit)
+        alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit)
         if is_stopped:
             self._stop(unit, seen)
-
-    def _tell(self, message: MessageId, text: str, unit: UnitName) -> None:
-        self._view.outbox.report(message, PRIORITY_ERROR, text, unit or None)
-        self._proposals.put(Alarm(node=self._view.me, unit=unit, text=text), lambda _: None)

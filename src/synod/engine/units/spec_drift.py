@@ -5,18 +5,13 @@ Every node tells its own journal that its annotation is not the one that counts;
 so that one entry in the log tells all. Nothing is started or stopped from here.
 """
 
-from typing import Final
 
 from synod.base.ids import UnitName
-from synod.base.messages import MessageId
-from synod.engine.context.proposals import Proposals
+from synod.base.messages import PRIORITY_WARNING, MessageId
+from synod.engine.context.proposals import Proposals, alarm
 from synod.engine.context.view import NodeView
 from synod.model import adoption
-from synod.model.commands import Alarm
 from synod.model.rows import Row
-
-PRIORITY_ERROR: Final = 3
-PRIORITY_WARNING: Final = 4
 
 
 class SpecDrift:
@@ -61,5 +56,4 @@ class SpecDrift:
             self._conflicts.pop(row.unit, None)
         elif self._conflicts.get(row.unit) != text:
             self._conflicts[row.unit] = text
-            self._view.outbox.report(MessageId.UNIT_CONFLICT, PRIORITY_ERROR, text, row.unit)
-            self._proposals.put(Alarm(node=self._view.me, unit=row.unit, text=text), lambda _: None)
+            alarm(self._view, self._proposals, MessageId.UNIT_CONFLICT, text, row.unit)
