@@ -18,7 +18,7 @@ MUTATORS = {
 }  # fmt: skip
 SHARED_RECORDS = {"jobs/": "jobs/request_state.py", "units/exclusive.py": "units/exclusive_state.py"}
 """Exceptions: the modules with this prefix may write the fields of the records in that module."""
-PROPERTY_SETTERS = {"self.ledger.is_reluctant"}
+PROPERTY_SETTERS = {"self.log_core.is_reluctant"}
 """Exceptions: these assignments call a setter in the interface of the log."""
 
 

@@ -172,9 +172,9 @@ class PerNodeController:
             if saved_state.is_said
         }
         """Instances that somebody has started since a word that they are to stop, with its revision."""
-        saved = saved.of_subjects.items()
+        records = saved.of_subjects.items()
         self._overridden = {
-            unit: list(saved_state.overruled) for unit, saved_state in saved if saved_state.overruled
+            unit: list(saved_state.overruled) for unit, saved_state in records if saved_state.overruled
         }
         view.share_overridden(self._overridden)
         self._pending_claims: Final[dict[UnitName, None]] = {}
