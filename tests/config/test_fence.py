@@ -166,7 +166,7 @@ def test_what_others_can_read_or_write_is_refused(tmp_path, mode):
     assert config.problems == (f"{path}: passwords in it are not safe from others; {cure}",)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 def test_what_belongs_to_someone_else_is_refused(tmp_path):
     os.chown(write(tmp_path, "a.fence"), 65534, 0)
     assert "are not safe from others" in load_fence(tmp_path).problems[0]

@@ -14,6 +14,7 @@ SEEDS = 60
 PER_TEST = 12
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
 def test_no_fuzz_run_breaks_a_property_and_everybody_finds_together_again(first: int) -> None:
     for seed in range(first, first + PER_TEST):

@@ -14,7 +14,7 @@ ADDRESS = "198.51.100.7"
 """For documentation (RFC 5737)."""
 WAIT_SEC = 10.0
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 
 @pytest.fixture

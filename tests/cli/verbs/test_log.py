@@ -93,9 +93,8 @@ def test_a_log_that_is_about_to_begin_anew_fits(log: Path, synodctl: Synodctl) -
     assert "the log is about to begin anew after it\n" in ran.out
 
 
+@pytest.mark.root
 def test_a_user_without_privileges_is_told(log: Path, synodctl: Synodctl) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("needs root to become another user")
     log.chmod(0o600)
     os.seteuid(NOBODY)
     try:

@@ -82,7 +82,7 @@ def test_a_hostile_directory_ends_in_one_line(
     assert error.count("\n") == 1
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else and return")
+@pytest.mark.root
 def test_without_permission(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     call(SHOP)  # so that nothing has to be imported by nobody
     tmp_path.chmod(0o700)

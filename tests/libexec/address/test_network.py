@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 V4, V6 = "192.0.2.10-24", "2001:db8::10-64"
 MACS = {"left": "02:00:00:00:00:01", "right": "02:00:00:00:00:02"}

@@ -17,6 +17,7 @@ DB = UnitName("db.service")
 WEB = UnitName("web.service")
 
 
+@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("seed", range(40))
 def test_no_schedule_breaks_an_invariant_and_all_comes_to_rest(seed: int) -> None:
     fuzz_run, _ = make_etcd_fuzz_run(seed)
@@ -80,6 +81,7 @@ def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[Wor
     assert leader(world) != victim
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("election", range(1000, 2001, 50))
 def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
     served: tuple[World, Service], election: int

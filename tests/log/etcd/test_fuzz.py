@@ -20,6 +20,7 @@ def fault_rates(seed: int, troubles: int = 80) -> FuzzRun:
     return fuzz_run
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
 def test_no_fuzz_run_breaks_a_property_and_the_nodes_recover(first: int) -> None:
     for seed in range(first, first + PER_TEST):

@@ -136,6 +136,7 @@ def test_a_majority_that_etcd_does_not_reach_holds_nothing(seed: int) -> None:
     run_until_moved(move)
 
 
+@pytest.mark.sweep(keep=4)
 @pytest.mark.parametrize("seed", range(40))
 def test_a_log_moves_through_any_fault(seed: int) -> None:
     move = formed(seed)

@@ -284,7 +284,7 @@ def fill(*command: str) -> tuple[int, int, str]:
     return int(count), int(recovered), message
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+@pytest.mark.root
 def test_a_full_file_system_loses_nothing_that_was_acknowledged(tmp_path: Path) -> None:
     script = 'mount -t tmpfs -o size=64k none "$1" && exec "$2" -c "$3" "$1" "$4" "$5"'
     count, recovered, message = fill("unshare", "--mount", "sh", "-c", script, "sh", str(tmp_path),

@@ -35,6 +35,7 @@ def refused(cluster: Cluster, node: str, status: ExitStatus, *argv: str) -> str:
 # Unit files
 
 
+@pytest.mark.smoke
 def test_a_malformed_annotation_is_named_and_the_unit_is_not_placed(cluster: Cluster) -> None:
     text = f"[X-Synod]\nInstances=many\nRequires=no unit\n{SERVICE}"
     path = "/etc/systemd/system/odd.service"

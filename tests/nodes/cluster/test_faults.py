@@ -42,6 +42,7 @@ def check_stop_and_start(cluster: Cluster) -> None:
 # Agents
 
 
+@pytest.mark.smoke
 def test_agents_killed_one_by_one_touch_no_unit(running: Cluster) -> None:
     before = lives(running)
     for node in NODES:

@@ -42,6 +42,7 @@ def incarnation(cluster: Cluster, node: str) -> str:
 # Two holders
 
 
+@pytest.mark.smoke
 def test_a_forged_grant_is_removed_and_its_copy_stopped(seat: Cluster) -> None:
     before = seat.invocation("node1", "seat.service")
     text = f"epoch=99\\ninstance=0\\nincarnation={incarnation(seat, 'node2')}\\n"

@@ -36,6 +36,7 @@ def lives(cluster: Cluster) -> tuple[str, str]:
     return cluster.invocation("node1", "db.service"), cluster.invocation("node2", "web.service")
 
 
+@pytest.mark.smoke
 def test_everybody_knows_what_each_node_says_of_itself(cluster: Cluster) -> None:
     kernel, os = cluster.ok("node1", "uname", "-r").strip(), "debian 13"
     for by in NODES:

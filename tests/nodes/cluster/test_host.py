@@ -51,6 +51,7 @@ def test_a_refused_shutdown_stops_nothing(running: Cluster, verb: str) -> None:
     running.ok("node1", "systemctl", "stop", "busy.service")
 
 
+@pytest.mark.smoke
 def test_a_delayed_shutdown_keeps_the_order(running: Cluster) -> None:
     inhibit(running, "delay", 3)
     asked = time.time()

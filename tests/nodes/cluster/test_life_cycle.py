@@ -319,6 +319,7 @@ def put_deb(cluster: Cluster, node: str) -> None:
     shutil.copy(deb(), f"/proc/{cluster.lab.pid(node)}/root/root/synod.deb")
 
 
+@pytest.mark.smoke
 def test_an_upgrade_of_the_package_touches_no_unit(running: Cluster) -> None:
     before = running.invocation("node1", "db.service"), running.invocation("node2", "web.service")
     for node in NODES[:2]:

@@ -14,7 +14,7 @@ from conformance.stage import play_across
 from tests.nodes.conftest import ONE_RELEASE, Cluster
 from tests.paths import GOLDEN
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.smoke]
 
 RECORD = read(GOLDEN / "conformance/trixie.jsonl")
 EVENTS = ("stop", "restart")

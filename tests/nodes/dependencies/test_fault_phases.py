@@ -13,7 +13,7 @@ from faults_phases.judge import complaints
 from faults_phases.stage import Stage
 from tests.nodes.conftest import ONE_RELEASE, Cluster
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.smoke]
 
 FAULT = replace(next(fault for fault in FAULTS if fault.name == "power-provider"), leader="")
 

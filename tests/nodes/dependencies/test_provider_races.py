@@ -24,6 +24,7 @@ def cross(cluster: Cluster, *, base: str, slow: str) -> None:
     assert cluster.active("user.service") == ["node1"]
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("key", ["Requires", "BindsTo"])
 def test_it_goes_on_as_on_one_node(cluster: Cluster, key: str) -> None:
     needs = NEEDS.format(key=key)

@@ -63,6 +63,7 @@ def test_the_stop_of_what_has_failed_stops_the_user(trio: Trio) -> None:
     assert trio.states() == ["active", "failed", "inactive"]
 
 
+@pytest.mark.smoke
 @ONE_RELEASE
 @pytest.mark.parametrize("trio", ["three nodes"], indirect=True)
 def test_what_could_not_start_again_is_not_moved(trio: Trio) -> None:

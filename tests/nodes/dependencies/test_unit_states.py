@@ -102,6 +102,7 @@ def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None
         cluster.ok("node2", "systemctl", "start", "later.service")
 
 
+@pytest.mark.smoke
 def test_an_instance_is_upheld(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}"
     exclusive = f"[X-Synod]\nNodes=node2\nUpholds=each.service\n{SERVICE}"

@@ -15,7 +15,7 @@ from synod.lab.cluster import Lab
 from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
 from witness.stamps import Copy, copies, install, overlaps
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.smoke]
 
 BOUND_SEC = 8.0
 """LeaseSec=5 and drift, reset, detection, one election and the start itself; the machine is shared."""

@@ -14,7 +14,7 @@ from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
 from tests.nodes.fencing.test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
 from witness.stamps import copies, install, overlaps
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.smoke]
 
 QUICK = "TimeoutSec=6s"
 """A device that hangs is given up after this."""

@@ -83,6 +83,7 @@ def call(cluster: Cluster, node: str) -> str:
     return cluster.ok("node3", "python3", "/usr/local/lib/call.py", address)
 
 
+@pytest.mark.smoke
 def test_one_timer_elapses_and_its_unit_runs_where_it_belongs(cluster: Cluster) -> None:
     units = {
         "tick.service": "[X-Synod]\nNodes=node2\n[Service]\nType=oneshot\nExecStart=/bin/true\n",

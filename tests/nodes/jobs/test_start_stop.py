@@ -7,7 +7,7 @@ import pytest
 
 from tests.nodes.conftest import NODES, STARTED, STOPPED, STOPPING, Cluster
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.smoke]
 
 KILL = "kill -9 $(systemctl show -p MainPID --value {})"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"

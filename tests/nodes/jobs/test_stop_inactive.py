@@ -96,6 +96,7 @@ def test_nothing_else_is_taken_for_one(pair: Cluster) -> None:
     check_comes_back(pair)
 
 
+@pytest.mark.smoke
 @ONE_RELEASE
 @pytest.mark.parametrize("pair", ["exclusive"], indirect=True)
 def test_nor_is_a_poweroff_that_cancels_a_start(pair: Cluster) -> None:

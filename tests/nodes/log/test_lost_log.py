@@ -89,6 +89,7 @@ def refusal(cluster: Cluster, cursor: str) -> str:
     return trouble
 
 
+@pytest.mark.smoke
 def test_a_lost_log_is_never_replaced_by_an_empty_one(seated: Cluster) -> None:
     before, cursor = seated.invocation("node3", "seat.service"), seated.cursor("node3")
     seated.ok("node3", "systemctl", "stop", "synod.service")

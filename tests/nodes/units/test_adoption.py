@@ -55,6 +55,7 @@ def held(cluster: Cluster, *nodes: str, node: str = "node3") -> bool:
 # What runs already
 
 
+@pytest.mark.smoke
 def test_a_running_unit_that_is_annotated_is_granted_in_place(plain: Cluster) -> None:
     plain.ok("node2", "systemctl", "start", "old.service")
     before = plain.invocation("node2", "old.service")

@@ -60,6 +60,7 @@ def test_its_node_is_reset_for_it(cluster: Cluster) -> None:
             assert not cluster.lab.is_on("node1")
 
 
+@pytest.mark.smoke
 @ONE_RELEASE
 def test_its_provider_waits_until_it_is_free(cluster: Cluster) -> None:
     with cluster.units({MOUNT: mount("Nodes=node2", "Requires=db.service", "After=db.service")}):

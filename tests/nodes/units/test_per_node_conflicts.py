@@ -44,6 +44,7 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(cluster: Cluster) 
         assert cluster.active("backup.service") == []
 
 
+@pytest.mark.smoke
 def test_an_instance_starts_alone_restarts_and_makes_way(cluster: Cluster) -> None:
     with cluster.units({"backup.service": SERVICE}):
         for verb in ("start", "restart", "stop", "start"):

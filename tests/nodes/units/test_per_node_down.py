@@ -68,6 +68,7 @@ def test_a_command_that_runs_everywhere_is_not_waited_for_when_it_has_ended(clus
         assert (waited.returncode, "has ended on node2" in waited.stdout + waited.stderr) == (0, True)
 
 
+@pytest.mark.smoke
 def test_the_restart_by_synodctl_starts_what_is_wanted(cluster: Cluster) -> None:
     with cluster.units(*pair("", "Wants=each.service\nAfter=each.service\n", is_alone=False)):
         cluster.ok("node1", "systemctl", "start", "other.service")

@@ -37,6 +37,7 @@ def test_one_that_fails_has_to_be_skipped_everywhere(cluster: Cluster, host: str
         assert cluster.active("other.service") == ([] if status else ["node1"])
 
 
+@pytest.mark.smoke
 def test_nobody_waits_for_runs_that_were_stopped(cluster: Cluster) -> None:
     """Each stops itself, and is not left failed for that."""
     program = "/bin/sh -c 'systemctl stop --no-block %n; exec sleep 60'"

@@ -33,6 +33,7 @@ def sized(cluster: Cluster) -> Iterator[Cluster]:
             cluster.ok("node1", "synodctl", "set-attribute", node, name, "")
 
 
+@pytest.mark.smoke
 @ONE_RELEASE
 def test_room_zones_and_company(sized: Cluster) -> None:
     with sized.units(UNITS):

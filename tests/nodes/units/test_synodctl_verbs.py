@@ -74,6 +74,7 @@ def test_a_restart_does_not_hold_up_a_move(cluster: Cluster) -> None:
         assert cluster.active("slow.service") == ["node2"]
 
 
+@pytest.mark.smoke
 def test_a_ticket_starts_and_stops_its_units(cluster: Cluster) -> None:
     with cluster.units({"site.service": f"[X-Synod]\nTicket=north\n{SERVICE}"}):
         assert cluster.systemctl("node1", "start", "site.service") == 1
