@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-# Run as root on Debian 12. Every target installs what it needs.
+# Run as root on Debian 12. Every target installs what it needs. check and check-fast also work without root.
 
 BUILD := build
 VENV := $(BUILD)/venv
@@ -14,24 +14,53 @@ HOST_PACKAGES := \
 	python3-dbus-fast python3-dbus-next python3-dev python3-docutils python3-msgpack python3-pyroute2 \
 	python3-pystemd python3-setuptools python3-uvloop python3-venv systemd-container
 
+# Only the package and real nodes need these, so a user who is not root can run the other tests without them.
+NODE_PACKAGES := \
+	debhelper debian-archive-keyring devscripts dh-python lintian mmdebstrap nftables pybuild-plugin-pyproject \
+	systemd-container
+IS_ROOT := $(filter 0,$(shell id -u))
+
 .PHONY: help demo check check-fast soak soak-scenarios deb setup bench-generator bench-compaction bench-failover bench-log bench-ordering bench-planner conformance faults faults-crowd faults-log faults-phases clean
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
-demo: host deb ## three nodes, a database, its web service, a power loss: the promises, live (below 90 s)
+demo: containers host deb ## three nodes, a database, its web service, a power loss: the promises, live (below 90 s)
 	@tools/host-setup curl
 	@PYTHONPATH=src:tools $(PYTHON) -B -m demo --output $(BUILD)/demo
 
-# Tests on real nodes mostly wait, all others need a processor: side by side they take as long as the former.
-check: setup deb ## everything that CI runs: linters, types, contracts, tests, simulator, real nodes
-	@nice -n 10 $(PYTEST) -m "not system" >$(BUILD)/check.log 2>&1 & pure=$$!; \
-	trap "kill $$pure" INT TERM; \
-	$(PYTEST) -m system; nodes=$$?; \
-	wait $$pure; rest=$$?; cat $(BUILD)/check.log; [ $$nodes$$rest = 00 ]
+# tests/tiers.py selects the tests of each tier.
+TIER := $(PYTEST) --durations=20 --tier
+RUN_TIERS := PYTEST="$(PYTEST) --durations=20" tools/run-tiers $(BUILD)
+SHARDS := no-nodes trixie bookworm own-labs
+.PHONY: check-full $(SHARDS:%=check-%) containers
 
-check-fast: setup ## the same without real nodes and with few seeds: a minute or two, for every save
-	@SYNOD_SEEDS=100 $(PYTEST) -m "not system"
+check-fast: setup ## linters, types, contracts, unit tests and a few seeds; no scenarios, no real nodes
+	@$(TIER) fast
+
+# Where containers cannot boot, no package is built and one pytest reports all the tests that it leaves out.
+check: setup ## what CI runs: all tests without nodes with thinned sweeps, and smoke tests on real nodes (15 minutes)
+	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned smoke; \
+	else $(TIER) thinned,smoke; fi
+
+check-full: containers setup deb ## the whole suite, which is the next four shards (an hour)
+	@$(RUN_TIERS) $(SHARDS)
+
+check-no-nodes: containers setup ## shard: every test that boots no node, with all sweep values and seeds
+	@$(TIER) no-nodes
+
+check-trixie: containers setup deb ## shard: the tests on the shared lab of Debian 13
+	@$(TIER) trixie
+
+check-bookworm: containers setup deb ## shard: the tests on the shared lab of Debian 12
+	@$(TIER) bookworm
+
+check-own-labs: containers setup deb ## shard: the modules that boot a lab of their own
+	@$(TIER) own-labs
+
+# Fails with one line where no node can boot. For root, the programs that the probe runs are installed first.
+containers: $(if $(IS_ROOT),host)
+	@tools/can-boot
 
 # make soak SEEDS=1000 FROM=500 plays the seeds 500 to 1499; make -k goes on after one that fails.
 SEEDS := 100000
@@ -49,6 +78,7 @@ soak-scenarios: setup ## the engine's scenarios with SALTS other timings (5 minu
 		sed -n "/^FAILED\|^ERROR/s/^/salt SALT: /p; \$$s/^/salt SALT: /p" $(BUILD)/salt-SALT.log; [ $$status = 0 ]'
 
 deb: host ## build/synod_*_all.deb; rebuilt only when a source has changed
+	@tools/host-setup $(NODE_PACKAGES)
 	@packaging/build-deb $(BUILD)
 
 bench-generator: setup ## the generator's time over the number of unit files
@@ -102,7 +132,7 @@ setup: host $(VENV)/.ready ## host packages and the virtual environment of the t
 
 .PHONY: host
 host:
-	@tools/host-setup $(HOST_PACKAGES)
+	@tools/host-setup $(filter-out $(if $(IS_ROOT),,$(NODE_PACKAGES)),$(HOST_PACKAGES))
 
 $(VENV)/.ready: tools/requirements.txt | host
 	$(PYTHON) -m venv --system-site-packages $(VENV)
