@@ -34,6 +34,9 @@ SCENARIO = """
 @pytest.mark.parametrize("key", ["Requires", "BindsTo"])
 @pytest.mark.parametrize("status", [0, 1])
 def test_race(msec, key, status): pass
+@pytest.mark.sweep
+@pytest.mark.parametrize("msec", [1, 2])
+def test_long(msec): pass
 """
 NODES = """
 pytestmark = pytest.mark.system
@@ -119,11 +122,12 @@ def test_the_scenario_folder_has_tests() -> None:
 
 def test_thinning_keeps_every_function_and_every_combination_of_other_parameters(project: Project) -> None:
     cases = project.collect("--tier", "thinned")
-    assert functions(cases) == {"table": 4, "seeds": 3, "slow": 1, "mount": 1, "race": 4}
+    assert functions(cases) == {"table": 4, "seeds": 3, "slow": 1, "mount": 1, "race": 4, "long": 1}
     assert len({case.rpartition("-")[0] for case in cases if case.startswith("race")}) == 4
 
 
 def test_the_fast_tier_has_no_scenario_no_slow_test_and_one_value_of_a_sweep(project: Project) -> None:
+    project.write("test_property.py", "import hypothesis\n@hypothesis.given(...)\ndef test_n(n: int): pass")
     assert functions(project.collect("--tier", "fast")) == {"table": 4, "seeds": 1, "mount": 1}
 
 
@@ -162,7 +166,7 @@ def test_without_containers_the_rest_runs_and_one_line_says_what_is_left_out(pro
     assert result.returncode == 0
     _, line, summary = result.stdout.splitlines()
     assert line == "Left out 3 tests on real nodes and 1 that need root: the reason"
-    assert summary.startswith("12 passed")
+    assert summary.startswith("13 passed")
 
 
 @pytest.mark.parametrize(("tier", "probe", "error"), [

@@ -23,7 +23,7 @@ PROBE: Final = "tools/can-boot"
 CANNOT_BOOT: Final = 77
 """Exit status of the probe on a machine that cannot boot containers."""
 SWEEP_VALUES_MIN: Final = 3
-"""Two numbers, such as the exit statuses 0 and 1, are two different cases and not a sweep."""
+"""Without the marker ``sweep``, two numbers such as the exit statuses 0 and 1 are two different cases."""
 SMOKE_RELEASE: Final = "trixie"
 
 
@@ -66,7 +66,7 @@ def select(tier: Tier, items: Sequence[pytest.Item], commit: str) -> list[pytest
         return [item for item in items if _is_smoke(item)]
     tests = [item for item in items if shard(item) is Tier.NO_NODES]
     if tier is Tier.FAST:
-        tests = [item for item in tests if not _is_scenario(item) and not item.get_closest_marker("slow")]
+        tests = [item for item in tests if not _is_scenario(item) and not _is_slow(item)]
     selected = []
     for sweep in _sweeps(tests):
         marker = sweep[0].get_closest_marker("sweep")
@@ -90,6 +90,12 @@ def _is_smoke(item: pytest.Item) -> bool:
     return bool(marker) and set(_releases(item).values()) <= {marker.kwargs.get("release", SMOKE_RELEASE)}
 
 
+def _is_slow(item: pytest.Item) -> bool:
+    """Property tests count as slow: they are few, and take most of the time of the unit tests."""
+    is_property_test = hasattr(getattr(item, "function", None), "hypothesis")
+    return is_property_test or bool(item.get_closest_marker("slow"))
+
+
 def _is_scenario(item: pytest.Item) -> bool:
     return item.path.is_relative_to(item.config.rootpath / SCENARIOS)
 
@@ -109,13 +115,15 @@ def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
 
 
 def _swept_parameters(cases: Sequence[pytest.Item]) -> set[str]:
-    if not _is_scenario(cases[0]) and not cases[0].get_closest_marker("sweep"):
+    is_marked = bool(cases[0].get_closest_marker("sweep"))
+    if not is_marked and not _is_scenario(cases[0]):
         return set()
     columns = {name: [_parameters(case).get(name) for case in cases] for name in _parameters(cases[0])}
     return {
         name
         for name, values in columns.items()
-        if all(type(value) in (int, float) for value in values) and len(set(values)) >= SWEEP_VALUES_MIN
+        if all(type(value) in (int, float) for value in values)
+        and (is_marked or len(set(values)) >= SWEEP_VALUES_MIN)
     }
 
 

@@ -25,6 +25,8 @@ from tests.gossip.fuzz import cluster, death, fault_rates, loss, news, partition
 from tests.gossip.test_machine import SCRIPTS, play
 from tests.gossip.world import SEC, ViolationError
 
+pytestmark = pytest.mark.slow
+
 Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}
 

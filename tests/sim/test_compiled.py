@@ -11,6 +11,8 @@ import pytest
 
 from compiled import compile_modules
 
+pytestmark = pytest.mark.slow
+
 MODULES = ("synod", "synod.names", "synod.records")
 RECORDS = '''
 from dataclasses import dataclass, field, fields, replace

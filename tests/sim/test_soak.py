@@ -16,6 +16,8 @@ from soak import CHUNK, Played, Progress, chunks, follow, is_same, judge, play_c
 from synod.sim.core import linearizability
 from synod.sim.log import fuzz
 
+pytestmark = pytest.mark.slow
+
 TOOL = Path(__file__).parents[2] / "tools/soak.py"
 
 

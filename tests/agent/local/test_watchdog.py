@@ -15,6 +15,8 @@ from synod.agent.local.watchdog import BARRIER_SEC, SILENT_FEEDS, WatchdogFallba
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.runtime.clock import now
 
+pytestmark = pytest.mark.root  # only root may send a notification in the name of another process
+
 _CREDENTIALS = struct.Struct("iII")
 
 

@@ -24,6 +24,8 @@ from synod.log.protocol.entries import ReqId
 from tests.log.etcd.checks import ViolationError
 from tests.log.etcd.test_fuzz import fault_rates
 
+pytestmark = pytest.mark.slow
+
 Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}
 SEEDS = range(100)

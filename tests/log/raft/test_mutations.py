@@ -12,6 +12,8 @@ from tests.log.raft import host_mutations, snapshot_mutations
 from tests.log.raft.core_mutations import MUTATIONS
 from tests.log.raft.test_machine import SCRIPTS, play
 
+pytestmark = pytest.mark.slow
+
 REGISTERED = host_mutations, snapshot_mutations  # each registers its own in MUTATIONS
 
 SEEDS = range(300)

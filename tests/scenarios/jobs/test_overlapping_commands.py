@@ -50,6 +50,7 @@ def say(world: World, command: str) -> Call:
     return world.synodctl("a", request(unit=u(name), is_waiting=False))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("per_node", ["", *HOMES])
 @pytest.mark.parametrize("later_usec", MOMENTS)
 def test_the_later_word_counts(per_node: str, later_usec: int) -> None:

@@ -75,6 +75,8 @@ from tests.sim.checks.scenarios import (
     web_on_b_and_db_on_a,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("mutate", "run", "found"),
