@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from .tiers import CANNOT_BOOT, PROBE, SCENARIOS, SHARDS
+from tests.paths import ROOT, TESTS
+from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SHARDS
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).parent.parent
 PYTEST = (sys.executable, "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "tiers")
 UNITS = """
 @pytest.mark.parametrize("size", range(4))
@@ -72,7 +72,7 @@ class Project:
         (self.root / PROBE).chmod(0o755)
 
     def run(self, *argv: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
-        environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "tests"),
+        environment = {"PATH": os.environ["PATH"], "PYTHONPATH": str(TESTS),
                        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST": " ".join(PYTEST), **variables}
         return subprocess.run(argv, cwd=self.root, env=environment, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, check=False, timeout=120)

@@ -17,7 +17,7 @@ from typing import Final
 
 import pytest
 
-SCENARIOS: Final = "tests/engine"
+SCENARIOS: Final = "tests/scenarios"
 """The folder of the scenario tests, relative to pytest's root directory."""
 PROBE: Final = "tools/can-boot"
 CANNOT_BOOT: Final = 77
