@@ -10,7 +10,15 @@ from synod.base.errors import StorageError
 from synod.host.paths import Paths
 from synod.host.runtime_files import SAMPLE_MAX, GateFiles, Grant
 from synod.model.commands import Release, StopReason
-from synod.model.saved_state import SavedState
+from synod.model.saved_state import (
+    SavedBoundTarget,
+    SavedExclusiveRun,
+    SavedGate,
+    SavedHold,
+    SavedPendingTarget,
+    SavedPerNodeRun,
+)
+from synod.model.unit_state import bound_of, gate_of, hold_of, pending_of
 
 
 @pytest.fixture
@@ -256,10 +264,15 @@ def test_the_files_of_an_earlier_agent_are_taken_over(files, paths):
 def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
     ending = Release(unit="db.service", node="a", epoch=9, ending=StopReason.FAILED, reason="two\nlines")
     saved_states = {
-        "db.service": SavedState(revision=7, ending=ending),
-        "web.service": SavedState(cause="db.service", is_owed=True, begun=5),
-        "app.service": SavedState(overruled=(("db@a:b.service", 3), ("all.target", 0)), is_held=True),
-        "synod-gate@web.service.service": SavedState(revision=8, is_said=True, until=90_000_000),
+        "db.service": SavedExclusiveRun(handled_revision=7, release=ending),
+        "web.service": SavedExclusiveRun(stopped_by="db.service", is_start_pending=True, begun_epoch=5),
+        "app.service": SavedPerNodeRun(overridden=(("db@a:b.service", 3), ("all.target", 0)), is_held=True),
+        "log.service": SavedPerNodeRun(handled_revision=1, is_started_by_hand=True),
+        gate_of("web.service"): SavedGate(is_committed=True, request_index=8, deadline=90_000_000),
+        gate_of("db.service"): SavedGate(),
+        hold_of("web.service"): SavedHold(is_committed=True, exit_epoch=4),
+        bound_of("db.service"): SavedBoundTarget(provider_epoch=9),
+        pending_of("web.service"): SavedPendingTarget(is_active=True, revision=3, epoch=5),
     }
     for unit, saved_state in saved_states.items():
         files.write_saved_state(unit, saved_state)
@@ -269,11 +282,17 @@ def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, pa
 
 
 @pytest.mark.parametrize(
-    "text",
-    ["", "revision=-1\ncause=db.service\n", "revision=0\ncause=../db\n", "revision=0\nending=xy\n",
-     "revision=0\noverruled=db.service ../3 db.service/-1\n",
-     "revision=0\nending=940c\n", "revision=0\nending=940ea161aa64622e73657276696365a174\n"],
-)  # fmt: skip
-def test_a_damaged_saved_state_says_that_nothing_was_done(files, paths, text):
+    ("text", "record"),
+    [
+        ("", None),
+        ("kind=other\nstopped_by=db.service\n", None),
+        ("kind=per-node-run\nhandled_revision=-1\nstopped_by=../db\n", SavedPerNodeRun()),
+        ("kind=per-node-run\noverridden=db.service ../3 db.service/-1\n", SavedPerNodeRun()),
+        ("kind=exclusive-run\nrelease=xy\n", SavedExclusiveRun()),
+        ("kind=exclusive-run\nrelease=940c\n", SavedExclusiveRun()),
+        ("kind=exclusive-run\nrelease=940ea161aa64622e73657276696365a174\n", SavedExclusiveRun()),
+    ],
+)
+def test_damaged_saved_state_has_no_facts(files, paths, text, record):
     (paths.saved_states / "web.service").write_text(text)
-    assert files.saved_states() == {"web.service": SavedState()}
+    assert files.saved_states() == ({"web.service": record} if record else {})

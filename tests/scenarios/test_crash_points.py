@@ -17,7 +17,7 @@ from synod.engine.protocol.events import Event
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
 from synod.engine.units.exclusive_state import inherited
 from synod.model.commands import Desired, Release, StopReason
-from synod.model.saved_state import SavedState
+from synod.model.saved_state import SavedExclusiveRun
 from synod.model.spec import UnitSpec
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
@@ -424,7 +424,7 @@ def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:
 def test_a_saved_state_from_another_node_gives_back_no_grant() -> None:
     """Two instances may have one epoch."""
     ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=StopReason.FAILED)
-    saved_states = {u("db"): SavedState(ending=ending)}
+    saved_states = {u("db"): SavedExclusiveRun(release=ending)}
     assert inherited(NodeName("a"), {}, saved_states)[u("db")].ending == ending
     assert inherited(NodeName("b"), {}, saved_states) == {}
 

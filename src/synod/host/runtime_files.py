@@ -124,11 +124,9 @@ class GateFiles:
         self._write(_entry(self._paths.saved_states, unit), format_saved_state(saved_state))
 
     def saved_states(self) -> dict[UnitName, SavedState]:
-        """Return the memos by name; one that is damaged says that nothing was done."""
-        return {
-            unit: parse_saved_state(_text(path) or "")
-            for unit, path in _list(self._paths.saved_states).items()
-        }
+        """Return the saved state by file name, without the files that cannot be read or parsed."""
+        files = _list(self._paths.saved_states).items()
+        return {unit: record for unit, path in files if (record := parse_saved_state(_text(path) or ""))}
 
     def remove_saved_states(self) -> None:
         """Forget all memos: their revisions mean nothing in another cluster."""

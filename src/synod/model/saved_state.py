@@ -1,88 +1,156 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an agent knows of a unit that neither the log nor PID 1 would tell the next agent of this boot."""
+"""Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
-from dataclasses import dataclass
+Neither the log nor PID 1 knows these facts. There is one file for each annotated unit and for each of its
+template units, and one record type for each kind of file. A record whose fields all have their defaults is
+equivalent to no file.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, fields
 from typing import Final
 
 from synod.base.codec import MalformedError
 from synod.base.ids import Epoch, UnitName, is_unit_name
-from synod.base.usec import Usec
+from synod.base.usec import NEVER, Usec
 from synod.model.commands import Release, decode_command, encode_command
 
-_LONG_AGO: Final = Usec(0)
 _NO_EPOCH: Final = Epoch(0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SavedState:
-    """How far a node is with one unit."""
+class SavedExclusiveRun:
+    """An exclusive unit's progress under this node's grant."""
 
-    revision: int = 0
-    """Of the last word that was carried out (Instances=all); 0 when none was since the boot. Of a bound
-    target: the epoch of the provider that it stands for. Of a gate: the entry of its wish, 0 when it needed
-    none; until that is said, the least entry that it can get. Of a hold: the epoch of the run whose end the
-    log is still to be told of. Of a due target: the last word on its unit.
-    """
-    cause: UnitName | None = None
-    """The unit with which it went down, and is to come back."""
-    is_owed: bool = False
-    """Whether a start is due that PID 1 has skipped at a closed gate, or is not known to have taken."""
-    ending: Release | None = None
-    """How it ended by itself, until the log has that."""
-    begun: Epoch = _NO_EPOCH
-    """The grant under which it is on its way up or down, runs behind a closed gate, or is due."""
-    is_said: bool = False
-    """Whether the log has all that a gate or a hold wishes for. Of an instance: whether somebody has started
-    it here since the word that it is to stop.
-    """
-    until: Usec = _LONG_AGO
-    """When a gate has waited long enough, by CLOCK_BOOTTIME."""
-    overruled: tuple[tuple[UnitName, int], ...] = ()
-    """Of an instance: the items of Row.held in spite of which somebody has started it here."""
+    handled_revision: int = 0
+    """Carried over from SavedPerNodeRun, in case the annotation changes back to Instances=all."""
+    stopped_by: UnitName | None = None
+    """The provider whose stop has stopped the unit. The unit starts again with that provider."""
+    is_start_pending: bool = False
+    """Whether PID 1 may never have received the last start job."""
+    begun_epoch: Epoch = _NO_EPOCH
+    """The grant under which the unit is activating, deactivating, or active behind a closed gate."""
+    release: Release | None = None
+    """The entry that reports the unit's exit, until the log has it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedPerNodeRun:
+    """The progress of this node's instance of an Instances=all unit."""
+
+    handled_revision: int = 0
+    """The last start or stop request that was carried out; 0 if none was since the boot."""
+    stopped_by: UnitName | None = None
+    """The provider whose stop has stopped the instance. The instance starts again with that provider."""
+    is_start_pending: bool = False
+    """Whether PID 1 skipped a start at a closed gate, so that the agent has to repeat the start."""
+    is_started_by_hand: bool = False
+    """Whether an administrator has started the instance since the last stop request."""
+    overridden: tuple[tuple[UnitName, int], ...] = ()
+    """The items of ``Row.stopped_with`` in spite of which an administrator has started the instance."""
     is_held: bool = False
-    """Of an instance: whether it was stopped, or found down, since the log has begun to hold it."""
+    """Whether the instance was stopped, or found down, since ``Row.stopped_with`` began to apply to it."""
 
 
-BLANK: Final = SavedState()
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedGate:
+    """A start that waits in synod-gate@."""
+
+    is_committed: bool = False
+    """Whether the log has the start request, or the start needs no entry."""
+    request_index: int = 0
+    """The index of that entry, 0 if there is none. Before the commit: the lowest index that it can get."""
+    deadline: Usec = NEVER
+    """When the start times out, on CLOCK_BOOTTIME."""
 
 
-def format_saved_state(saved_state: SavedState) -> str:
-    """Return lines of KEY=VALUE; the ending is the log's entry, in hexadecimal."""
-    ending = encode_command(saved_state.ending).hex() if saved_state.ending is not None else ""
-    overruled = " ".join(f"{cause}/{revision}" for cause, revision in saved_state.overruled)
-    return (
-        f"revision={saved_state.revision}\ncause={saved_state.cause or ''}\n"
-        f"owed={saved_state.is_owed:d}\nending={ending}\n"
-        f"begun={saved_state.begun}\nsaid={saved_state.is_said:d}\nuntil={saved_state.until}\noverruled={overruled}\n"
-        f"held={saved_state.is_held:d}\n"
-    )
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedHold:
+    """A stop that waits in synod-hold@, or an exit that the hold has announced."""
+
+    is_committed: bool = False
+    """Whether the log has the stop request."""
+    exit_epoch: Epoch = _NO_EPOCH
+    """The grant of the run whose exit has yet to be reported to the log; 0 if there is none."""
 
 
-def parse_saved_state(text: str) -> SavedState:
-    """Read what format_memo() wrote; what is missing or damaged says that nothing was done."""
-    fields = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
-    revision, cause, begun, until = (fields.get(key, "") for key in ("revision", "cause", "begun", "until"))
-    if not revision.isdecimal():
-        return BLANK
-    return SavedState(
-        revision=int(revision),
-        cause=UnitName(cause) if is_unit_name(cause) else None,
-        is_owed=fields.get("owed") == "1",
-        ending=_ending(fields.get("ending", "")),
-        begun=Epoch(int(begun)) if begun.isdecimal() else _NO_EPOCH,
-        is_said=fields.get("said") == "1",
-        until=Usec(int(until)) if until.isdecimal() else _LONG_AGO,
-        overruled=_overruled(fields.get("overruled", "")),
-        is_held=fields.get("held") == "1",
-    )
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedBoundTarget:
+    """An active synod-bound@ target."""
+
+    provider_epoch: int = 0
+    """The run of the provider that the target stands for."""
 
 
-def _overruled(words: str) -> tuple[tuple[UnitName, int], ...]:
-    items = (word.partition("/") for word in words.split())
-    return tuple((UnitName(name), int(at)) for name, _, at in items if is_unit_name(name) and at.isdecimal())
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedPendingTarget:
+    """The target that is active while a unit's start is pending, so that a stop job can cancel the start."""
+
+    is_active: bool = False
+    revision: int = 0
+    """The unit's revision when the target was started."""
+    epoch: Epoch = _NO_EPOCH
+    """The grant under which the start is pending; 0 for an Instances=all unit."""
 
 
-def _ending(digits: str) -> Release | None:
+SavedRun = SavedExclusiveRun | SavedPerNodeRun
+SavedState = SavedRun | SavedGate | SavedHold | SavedBoundTarget | SavedPendingTarget
+
+_KINDS: Final[dict[str, type[SavedState]]] = {
+    "exclusive-run": SavedExclusiveRun,
+    "per-node-run": SavedPerNodeRun,
+    "gate": SavedGate,
+    "hold": SavedHold,
+    "bound-target": SavedBoundTarget,
+    "pending-target": SavedPendingTarget,
+}
+_KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}
+
+
+def facts(record: SavedState) -> dict[str, object]:
+    """Return the fields that differ from their defaults, by name."""
+    values = ((field, getattr(record, field.name)) for field in fields(record))
+    return {field.name: value for field, value in values if value != field.default}
+
+
+def format_saved_state(record: SavedState) -> str:
+    """Return the contents of a file: a line ``kind=``, then a line ``FIELD=VALUE`` for each of facts()."""
+    lines = [f"{name}={_format(value)}\n" for name, value in facts(record).items()]
+    return f"kind={_KIND_NAMES[type(record)]}\n{''.join(lines)}"
+
+
+def parse_saved_state(text: str) -> SavedState | None:
+    """Read the contents of a file. Return None without a valid kind; a damaged field gets its default."""
+    lines = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
+    kind = _KINDS.get(lines.get("kind", ""))
+    if kind is None:
+        return None
+    make: Callable[..., SavedState] = kind
+    return make(**{field.name: _parse(field.name, lines.get(field.name, "")) for field in fields(kind)})
+
+
+def _format(value: object) -> str:
+    if isinstance(value, Release):
+        return encode_command(value).hex()
+    if isinstance(value, tuple):
+        return " ".join(f"{unit}/{revision}" for unit, revision in value)
+    return "1" if value is True else str(value)
+
+
+def _parse(name: str, text: str) -> object:
+    if name == "release":
+        return _parse_release(text)
+    if name == "stopped_by":
+        return text if is_unit_name(text) else None
+    if name == "overridden":
+        items = (item.partition("/") for item in text.split())
+        return tuple((unit, int(at)) for unit, _, at in items if is_unit_name(unit) and at.isdecimal())
+    if name.startswith("is_"):
+        return text == "1"
+    return int(text) if text.isdecimal() else 0
+
+
+def _parse_release(digits: str) -> Release | None:
     try:
         command = decode_command(bytes.fromhex(digits))
     except (ValueError, MalformedError):

@@ -39,7 +39,7 @@ def fell(pair: Cluster) -> None:
     pair.ok("node2", "systemctl", "start", "user.service")
     pair.ok("node1", "systemctl", "stop", "base.service")
     pair.wait(lambda: pair.property("node2", DUE, "ActiveState") == "active", "it is due")
-    saved_state = ("grep", "-qx", "owed=1", f"/run/synod/memo/{DUE}")
+    saved_state = ("grep", "-qx", "is_active=1", f"/run/synod/memo/{DUE}")
     pair.wait(lambda: pair.run("node2", *saved_state).returncode == 0, "the agent knows that")
 
 

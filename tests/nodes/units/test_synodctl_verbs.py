@@ -229,7 +229,7 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(c
     with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
         cluster.ok("node2", "systemctl", "start", "user.service")
         one, first = cluster.invocation("node1", "one.service"), cluster.invocation("node2", "user.service")
-        saved_state = ("grep", "-q", "revision=[1-9]", "/run/synod/memo/synod-bound@one.service.target")
+        saved_state = ("grep", "-q", "_epoch=[1-9]", "/run/synod/memo/synod-bound@one.service.target")
         cluster.wait(
             lambda: cluster.run("node2", *saved_state).returncode == 0, "the agent knows what is bound"
         )

@@ -1,33 +1,97 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The memos that this agent has found, and those that it leaves: it may be killed after any step."""
+"""The saved state that this agent has found or written. The agent may be killed after any step."""
 
 from typing import Final
 
 from synod.base.ids import UnitName
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import WriteSavedState
-from synod.model.saved_state import BLANK, SavedState
-from synod.model.unit_state import subject_of
+from synod.model.saved_state import (
+    SavedBoundTarget,
+    SavedExclusiveRun,
+    SavedGate,
+    SavedHold,
+    SavedPendingTarget,
+    SavedPerNodeRun,
+    SavedRun,
+    SavedState,
+    facts,
+)
+from synod.model.unit_state import bound_of, gate_of, hold_of, pending_of, subject_of
+
+NO_GATE: Final = SavedGate()
+NO_HOLD: Final = SavedHold()
+NO_BOUND_TARGET: Final = SavedBoundTarget()
+NO_PENDING_TARGET: Final = SavedPendingTarget()
+_NO_PER_NODE_RUN: Final = SavedPerNodeRun()
 
 
 class SavedStates:
-    """Writes a memo when it says something new."""
+    """The records that the next agent would find. Every method takes the name of the annotated unit."""
 
     def __init__(self, view: NodeView, found: dict[UnitName, SavedState]) -> None:
+        """``found`` holds the records of an earlier agent of this boot, by file name."""
         self._view = view
-        self.kept: Final = found
+        self._records = found
 
     @property
-    def of_subjects(self) -> dict[UnitName, SavedState]:
-        """Those of annotated units; in the memos of the template units the same fields say other things."""
-        return {unit: saved_state for unit, saved_state in self.kept.items() if subject_of(unit) == unit}
+    def runs(self) -> dict[UnitName, SavedRun]:
+        """The records of the annotated units themselves."""
+        records = self._records.items()
+        return {unit: run for unit, run in records if isinstance(run, SavedExclusiveRun | SavedPerNodeRun)}
 
-    def of(self, unit: UnitName) -> SavedState:
-        """Return what the next agent would find."""
-        return self.kept.get(unit, BLANK)
+    @property
+    def waiting_gates(self) -> list[UnitName]:
+        """The units whose start waits at the gate."""
+        gates = (name for name, record in self._records.items() if isinstance(record, SavedGate))
+        return [unit for unit in map(subject_of, gates) if self.gate(unit) != NO_GATE]
 
-    def leave(self, unit: UnitName, saved_state: SavedState) -> None:
-        """Replace a unit's memo."""
-        if saved_state != self.of(unit):
-            self.kept[unit] = saved_state
-            self._view.outbox.put(WriteSavedState(unit=unit, saved_state=saved_state))
+    @property
+    def committed_holds(self) -> list[UnitName]:
+        """The units whose hold waits although the log has the stop request."""
+        holds = (name for name, record in self._records.items() if isinstance(record, SavedHold))
+        return [unit for unit in map(subject_of, holds) if self.hold(unit).is_committed]
+
+    def run(self, unit: UnitName) -> SavedRun:
+        """Return a unit's record. It may be of the other kind, if Instances= has changed since."""
+        run = self._records.get(unit)
+        return run if isinstance(run, SavedExclusiveRun | SavedPerNodeRun) else _NO_PER_NODE_RUN
+
+    def gate(self, unit: UnitName) -> SavedGate:
+        """Return the record of a unit's gate."""
+        record = self._records.get(gate_of(unit))
+        return record if isinstance(record, SavedGate) else NO_GATE
+
+    def hold(self, unit: UnitName) -> SavedHold:
+        """Return the record of a unit's hold."""
+        record = self._records.get(hold_of(unit))
+        return record if isinstance(record, SavedHold) else NO_HOLD
+
+    def bound_target(self, provider: UnitName) -> SavedBoundTarget:
+        """Return the record of a provider's bound target."""
+        record = self._records.get(bound_of(provider))
+        return record if isinstance(record, SavedBoundTarget) else NO_BOUND_TARGET
+
+    def pending_target(self, unit: UnitName) -> SavedPendingTarget:
+        """Return the record of a unit's pending target."""
+        record = self._records.get(pending_of(unit))
+        return record if isinstance(record, SavedPendingTarget) else NO_PENDING_TARGET
+
+    def save(self, unit: UnitName, record: SavedState) -> None:
+        """Replace the record of this kind. The file is written only if its facts change."""
+        name, known = self._slot(unit, record)
+        if record != known and (type(record) is type(known) or facts(record) != facts(known)):
+            self._records[name] = record
+            self._view.outbox.put(WriteSavedState(unit=name, saved_state=record))
+
+    def _slot(self, unit: UnitName, record: SavedState) -> tuple[UnitName, SavedState]:
+        """Return the file name for a record, and the record that the file holds now."""
+        if isinstance(record, SavedGate):
+            return gate_of(unit), self.gate(unit)
+        if isinstance(record, SavedHold):
+            return hold_of(unit), self.hold(unit)
+        if isinstance(record, SavedBoundTarget):
+            return bound_of(unit), self.bound_target(unit)
+        if isinstance(record, SavedPendingTarget):
+            return pending_of(unit), self.pending_target(unit)
+        return unit, self.run(unit)

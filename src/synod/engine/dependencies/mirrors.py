@@ -13,14 +13,14 @@ from typing import Final
 
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
-from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.saved_state import NO_BOUND_TARGET, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import RemoveUp, WriteUp
 from synod.engine.protocol.events import JobDone
-from synod.model.saved_state import BLANK, SavedState
+from synod.model.saved_state import SavedBoundTarget
 from synod.model.unit_state import bound_of, mirror_of
 
 LINGER_USEC: Final = Usec(10 * USEC_PER_SEC)
@@ -113,14 +113,14 @@ class Mirrors:
         So what is bound goes down late, when the provider came back while no agent here could hear of it.
         """
         bound = self._view.observed(bound_of(provider))
-        known = self._saved.of(bound.unit).revision
+        known = self._saved.bound_target(provider).provider_epoch
         if bound.is_gone:
-            self._saved.leave(bound.unit, BLANK)
+            self._saved.save(provider, NO_BOUND_TARGET)
         elif bound.active == "active" and self._readiness.is_confirmed(provider):
             epoch = self._readiness.run_of(provider)
             if 0 < known < epoch:
                 return True
-            self._saved.leave(bound.unit, SavedState(revision=epoch))
+            self._saved.save(provider, SavedBoundTarget(provider_epoch=epoch))
         return False
 
     def _bring_up(self, provider: UnitName, users: list[UnitName]) -> None:
@@ -168,7 +168,7 @@ class Mirrors:
         is_kept = is_behind or is_awaited or any(map(self._is_alive, self._staying(provider, users)))
         exposed = [name for name in bound if not mirror_stops.is_shut_out(name)]
         if is_kept and not exposed:
-            self._saved.leave(bound_of(provider), BLANK)
+            self._saved.save(provider, NO_BOUND_TARGET)
             self._view.outbox.enqueue([provider] if is_behind else [])
         elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
             for seen in map(
@@ -265,7 +265,8 @@ class Mirrors:
     def _job_done(self, verb: str, provider: UnitName, unit: UnitName, done: JobDone) -> None:
         """Reconcile a provider after its last job; it has one pair of jobs at a time (race 3)."""
         if verb == "stop" and unit == bound_of(provider) and done.result != "unknown":
-            self._saved.leave(unit, BLANK)  # also if the next start of a dependent has canceled the job
+            # Also if the next start of a dependent has canceled the job.
+            self._saved.save(provider, NO_BOUND_TARGET)
         self._busy[provider] -= 1
         if not self._busy[provider]:
             del self._busy[provider]

@@ -7,15 +7,14 @@ gate has a memo for as long as it waits.
 """
 
 from synod.base.ids import UnitName
-from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.saved_state import NO_GATE, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.jobs.cancel import Cancellations
 from synod.engine.jobs.request_state import PendingRequest
 from synod.engine.jobs.stale_awaits import StaleAwaits
 from synod.engine.protocol.requests import GateRequest
 from synod.engine.units.exclusive import ExclusiveController
-from synod.model.saved_state import BLANK, SavedState
-from synod.model.unit_state import gate_of, subject_of
+from synod.model.saved_state import SavedGate
 
 
 class Resumption:
@@ -33,8 +32,7 @@ class Resumption:
         self._saved = saved
         self._cancellations = cancellations
         self._stale_awaits = stale_awaits
-        waited = (name for name, saved_state in saved.kept.items() if saved_state != BLANK)
-        self._found = [subject_of(name) for name in waited if name == gate_of(subject_of(name))]
+        self._found = saved.waiting_gates
         self._said: dict[UnitName, int] = {}
         """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
         self._undecided = dict.fromkeys(self._found)
@@ -52,20 +50,19 @@ class Resumption:
         has_ended = one.is_left and not self._view.observed(one.unit).job
         one.is_left = has_ended or self._cancellations.has_other_cause(one.unit, one.asked_at)
         if one.is_committed:  # without an entry there is nothing to take back
-            saved_state = SavedState(
-                revision=0 if one.is_left else one.revision, is_said=True, until=one.deadline
-            )
+            index = 0 if one.is_left else one.revision
+            gate = SavedGate(is_committed=True, request_index=index, deadline=one.deadline)
         elif one.is_left:
-            saved_state = BLANK
+            gate = NO_GATE
         else:
-            saved_state = SavedState(revision=self._view.row(one.unit).revision + 1, until=one.deadline)
-        self._saved.leave(gate_of(one.unit), saved_state)
+            gate = SavedGate(request_index=self._view.row(one.unit).revision + 1, deadline=one.deadline)
+        self._saved.save(one.unit, gate)
 
     def forget(self, one: PendingRequest) -> None:
         """Note that a client waits no more; if it has run out of time, its wish stays."""
         if not isinstance(one.request, GateRequest):
             return
-        self._saved.leave(gate_of(one.unit), BLANK)
+        self._saved.save(one.unit, NO_GATE)
         if one.unit in self._found:
             self._found.remove(one.unit)
             self._let_go(one.unit)
@@ -75,7 +72,7 @@ class Resumption:
         if not isinstance(one.request, GateRequest) or one.unit not in self._said:
             return False
         one.is_committed, one.has_job, one.revision = True, True, self._said.pop(one.unit)
-        one.deadline = self._saved.of(gate_of(one.unit)).until
+        one.deadline = self._saved.gate(one.unit).deadline
         self._let_go(one.unit)
         return True
 
@@ -89,10 +86,10 @@ class Resumption:
             return
         found, self._found = self._found, []
         for unit in found:
-            saved_state, row = self._saved.of(gate_of(unit)), self._view.row(unit)
-            is_another = saved_state.until <= self._view.now and bool(self._view.observed(unit).job)
-            if (saved_state.is_said or saved_state.revision <= row.revision) and not is_another:
-                self._said[unit] = saved_state.revision if saved_state.is_said else row.revision
+            gate, row = self._saved.gate(unit), self._view.row(unit)
+            is_another = gate.deadline <= self._view.now and bool(self._view.observed(unit).job)
+            if (gate.is_committed or gate.request_index <= row.revision) and not is_another:
+                self._said[unit] = gate.request_index if gate.is_committed else row.revision
                 self._stale_awaits.inherit(unit)
             else:
                 self._end(unit)  # whoever asks wishes anew
@@ -101,17 +98,17 @@ class Resumption:
 
     def _disown(self, unit: UnitName) -> None:
         """Note that a start goes with its annotation, which may be back before the log is."""
-        saved_state = self._saved.of(gate_of(unit))
+        gate = self._saved.gate(unit)
         if unit in self._said:
             self._said[unit] = 0
-        if saved_state.is_said or unit in self._said:
-            self._saved.leave(gate_of(unit), SavedState(is_said=True, until=saved_state.until))
+        if gate.is_committed or unit in self._said:
+            self._saved.save(unit, SavedGate(is_committed=True, deadline=gate.deadline))
         else:
             self._found.remove(unit)
             self._end(unit)
 
     def _end(self, unit: UnitName) -> None:
-        self._saved.leave(gate_of(unit), BLANK)
+        self._saved.save(unit, NO_GATE)
         self._let_go(unit)
 
     def _let_go(self, unit: UnitName) -> None:

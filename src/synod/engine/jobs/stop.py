@@ -20,7 +20,7 @@ from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals, alarm
-from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.saved_state import NO_HOLD, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.dependencies.restart_deps import RestartDependencies
@@ -33,7 +33,7 @@ from synod.engine.protocol.requests import HoldRequest
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.on_exit import ExitReporter
 from synod.model.commands import Desired, SetDesired, UnitExited
-from synod.model.saved_state import BLANK, SavedState
+from synod.model.saved_state import SavedHold
 from synod.model.state import Change
 from synod.model.unit_state import bound_of, hold_of, mirror_of, subject_of
 
@@ -102,8 +102,7 @@ class StopRequests:
         self._pending_starts = pending_starts
         self._restart_deps = restart_deps
         self._origin = StopOrigin(view, barriers.mirror_stops)
-        said = (name for name, saved_state in saved.kept.items() if saved_state.is_said)
-        self._said = {name: None for name in said if name == hold_of(subject_of(name))}
+        self._said = dict.fromkeys(map(hold_of, saved.committed_holds))
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
         self._only_here: dict[UnitName, int] = {}
         """Units that stop here before their stop request is committed, with the revision it refers to."""
@@ -150,7 +149,7 @@ class StopRequests:
         self._restart_deps.reconcile()
         for hold in [hold for hold in self._said if self._is_over(hold)]:
             del self._said[hold]
-            self._saved.leave(hold, BLANK)
+            self._saved.save(subject_of(hold), NO_HOLD)
         # What is left of the lease is for the stop itself.
         self._let_go(
             [client for client, (unit, _) in self._asking.items() if self._view.must_stop_for_lease(unit)]
@@ -245,7 +244,7 @@ class StopRequests:
         def settled(change: Change | None) -> None:
             if not self._is_over(hold_of(unit)):
                 self._said[hold_of(unit)] = None
-                self._saved.leave(hold_of(unit), SavedState(is_said=True))
+                self._saved.save(unit, SavedHold(is_committed=True))
             answered()
             was_late = self._only_here.pop(unit, None) is not None
             if change is None or (change.refusal and (was_late or self._view.row(unit).is_wanted)):

@@ -14,11 +14,11 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
-from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.saved_state import NO_PENDING_TARGET, SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.units.exclusive import ExclusiveController
-from synod.model.saved_state import BLANK, SavedState
+from synod.model.saved_state import SavedPendingTarget
 from synod.model.unit_state import DRAIN, pending_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
@@ -43,7 +43,7 @@ class PendingStarts:
         self._saved = saved
         self._later: dict[UnitName, Usec] = {}
         """When units get their targets, the earliest first."""
-        self._rising: dict[UnitName, SavedState] = {}
+        self._rising: dict[UnitName, SavedPendingTarget] = {}
         """Targets that were asked for, with what they will stand for."""
         self._refused: dict[UnitName, None] = {}
         """Those of ``_later`` whose target did not come up."""
@@ -74,7 +74,7 @@ class PendingStarts:
         view, target = self._view, pending_of(unit)
         if unit in self._rising or unit in self._barriers.stopped_by or target in view.live_units:
             return False
-        if self._saved.of(target).is_owed:
+        if self._saved.pending_target(unit).is_active:
             return False
         is_known = unit in self._later or unit in view.live_units
         return is_known or (view.is_exclusive(unit) and view.grant(unit) is None)
@@ -84,7 +84,7 @@ class PendingStarts:
         is_kept = self._is_at_its_gate(unit)
         if self._proposals.proposed_state(unit) is not None or not (is_kept or self._is_untouched(unit)):
             self._forget(unit)
-        is_listening = self._saved.of(target).is_owed
+        is_listening = self._saved.pending_target(unit).is_active
         if is_listening and view.observed(target).is_gone:
             self._hear(unit)
         elif view.is_current and not (is_listening and is_kept):
@@ -99,7 +99,7 @@ class PendingStarts:
         """Whether somebody's start of a unit waits that has said nothing new; a wish would go with it."""
         view, seen = self._view, self._view.observed(unit)
         is_waiting = seen.is_down and seen.job == "start" and unit not in view.open_gates
-        is_same = self._saved.of(pending_of(unit)).revision == view.row(unit).revision
+        is_same = self._saved.pending_target(unit).revision == view.row(unit).revision
         return is_waiting and is_same and not self._is_stop_propagated(unit)
 
     def _is_stop_propagated(self, unit: UnitName) -> bool:
@@ -113,7 +113,7 @@ class PendingStarts:
         """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""
         if unit not in self._heard:
             self._rising.pop(unit, None)
-            self._saved.leave(pending_of(unit), BLANK)
+            self._saved.save(unit, NO_PENDING_TARGET)
 
     def _is_untouched(self, unit: UnitName) -> bool:
         """Whether a unit is down, and has no job but somebody's stop."""
@@ -121,14 +121,14 @@ class PendingStarts:
         is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
         return is_idle and unit in view.specs and seen.load != "masked" and not view.jobs.is_own_stop(unit)
 
-    def _due(self, unit: UnitName) -> SavedState:
-        """Return the word and the grant for which a unit waits here; BLANK when it does not.
+    def _due(self, unit: UnitName) -> SavedPendingTarget:
+        """Return the word and the grant for which a unit waits here, if it does.
 
         A node that yields may have lost the unit to another one, where no stop on this one is to reach it.
         """
         view = self._view
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
-            return BLANK
+            return NO_PENDING_TARGET
         row, grant = view.row(unit), view.grant(unit)
         if not view.is_exclusive(unit):
             is_due = self._exclusive.per_node.is_due(unit)
@@ -140,22 +140,22 @@ class PendingStarts:
                 and not view.must_stop_for_lease(unit)
             )
         if not is_due or view.jobs.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
-            return BLANK
+            return NO_PENDING_TARGET
         epoch = grant.epoch if grant is not None else EPOCH_NONE
-        return SavedState(revision=row.revision, begun=epoch, is_owed=True)
+        return SavedPendingTarget(is_active=True, revision=row.revision, epoch=epoch)
 
-    def _follow(self, unit: UnitName, due: SavedState) -> None:
+    def _follow(self, unit: UnitName, due: SavedPendingTarget) -> None:
         view, target = self._view, pending_of(unit)
-        if due != self._rising.get(unit, self._saved.of(target)):
+        if due != self._rising.get(unit, self._saved.pending_target(unit)):
             self._forget(unit)
-        if due == BLANK:
+        if due == NO_PENDING_TARGET:
             self._later.pop(unit, None)
             self._refused.pop(unit, None)
             self._lower(unit)
         elif unit in self._rising:
             if not view.jobs.is_being_started(target):
                 self._note_raised(unit)
-        elif self._saved.of(target).is_owed or unit in self._refused:
+        elif self._saved.pending_target(unit).is_active or unit in self._refused:
             pass
         elif (
             unit in self._barriers.stopped_by or view.observed(target).is_up
@@ -164,10 +164,10 @@ class PendingStarts:
         else:
             self._later.setdefault(unit, Usec(view.now + WAIT_USEC))
 
-    def _raise(self, unit: UnitName, due: SavedState) -> None:
+    def _raise(self, unit: UnitName, due: SavedPendingTarget) -> None:
         self._later.pop(unit, None)
         self._refused.pop(unit, None)
-        if due != BLANK:
+        if due != NO_PENDING_TARGET:
             self._rising[unit] = due
             self._falling.pop(unit, None)
             self._view.jobs.run("start", pending_of(unit))
@@ -175,7 +175,7 @@ class PendingStarts:
     def _note_raised(self, unit: UnitName) -> None:
         due, target = self._rising.pop(unit), self._view.observed(pending_of(unit))
         if target.is_up:
-            self._saved.leave(target.unit, due)
+            self._saved.save(unit, due)
         else:
             self._later[unit], self._refused[unit] = Usec(self._view.now + WAIT_USEC), None
 
@@ -194,7 +194,7 @@ class PendingStarts:
             self._view.jobs.invalidate(unit)  # a start may have followed
             self._view.jobs.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
         elif self._view.is_current:
-            if self._saved.of(pending_of(unit)).revision == self._view.row(unit).revision:
+            if self._saved.pending_target(unit).revision == self._view.row(unit).revision:
                 self._exclusive.per_node.cancel(unit)
             self._forget(unit)
 
@@ -202,12 +202,12 @@ class PendingStarts:
         """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
         view = self._view
         for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
-            seen, was = view.observed(unit), self._saved.of(pending_of(unit))
+            seen, was = view.observed(unit), self._saved.pending_target(unit)
             is_stopping = seen.job == "stop" or view.jobs.is_own_stop(unit)
             is_unread = view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN) or seen.is_unclear
             if not view.is_current or is_unread or is_stopping:
                 continue
-            if self._due(unit).begun == was.begun != EPOCH_NONE and view.observed(DRAIN).is_up:
+            if self._due(unit).epoch == was.epoch != EPOCH_NONE and view.observed(DRAIN).is_up:
                 self._heard[unit] = True
                 yield unit, was.revision
             else:

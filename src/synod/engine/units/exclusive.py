@@ -27,7 +27,7 @@ from synod.engine.units.rogue import RogueInstances
 from synod.model import adoption
 from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Grant
-from synod.model.saved_state import SavedState
+from synod.model.saved_state import SavedExclusiveRun
 from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit, hold_of
 
 
@@ -54,10 +54,10 @@ class ExclusiveController:
         self._rogues = rogues
         self._start_locks = start_locks
         self._saved = saved
-        self._runs = inherited(view.me, tried, saved.of_subjects)
-        for unit, saved_state in saved.kept.items():
-            if saved_state.cause:
-                barriers.note_stopped_by(unit, saved_state.cause)
+        self._runs = inherited(view.me, tried, saved.runs)
+        for unit, record in saved.runs.items():
+            if record.stopped_by:
+                barriers.note_stopped_by(unit, record.stopped_by)
         self._gates = Gates(view, proposals, tried)
         self.per_node: Final = PerNodeController(view, self._gates, barriers, start_check, saved)
         self._replaced: Container[UnitName] = ()
@@ -90,18 +90,22 @@ class ExclusiveController:
         self._publisher.reconcile(unit)
 
     def _remember(self, unit: UnitName) -> None:
-        """Bring the memo of an exclusive unit up to date."""
-        run, known = self._runs.get(unit), self._saved.of(unit)
-        ending = run.ending if run is not None else None
-        cause = self._barriers.stopped_by.get(unit)
-        is_owed = run.is_unsure if run is not None else unit in self.per_node.owed
+        """Update the saved state of an exclusive unit."""
+        run, known = self._runs.get(unit), self._saved.run(unit)
+        stopped_by = self._barriers.stopped_by.get(unit)
+        is_pending = run.is_unsure if run is not None else unit in self.per_node.owed
         begun = run.epoch if run is not None and run.has_begun else EPOCH_NONE
-        is_new = (cause, is_owed, begun) != (known.cause, known.is_owed, known.begun)
-        if is_new or ending is not known.ending:
-            saved_state = SavedState(
-                revision=known.revision, cause=cause, is_owed=is_owed, ending=ending, begun=begun
+        release = run.ending if run is not None else None
+        progress = (known.begun_epoch, known.release) if isinstance(known, SavedExclusiveRun) else (0, None)
+        if (stopped_by, is_pending, begun, release) != (known.stopped_by, known.is_start_pending, *progress):
+            record = SavedExclusiveRun(
+                handled_revision=known.handled_revision,
+                stopped_by=stopped_by,
+                is_start_pending=is_pending,
+                begun_epoch=begun,
+                release=release,
             )
-            self._saved.leave(unit, saved_state)
+            self._saved.save(unit, record)
 
     def _is_back(self, unit: UnitName) -> bool:
         """Whether what went down with a provider runs again, whoever has started it."""

@@ -8,7 +8,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.engine.context.view import EPOCH_NONE
 from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Row
-from synod.model.saved_state import SavedState
+from synod.model.saved_state import SavedExclusiveRun, SavedRun
 from synod.model.unit_state import MOVING_STATES, RESTART_JOBS, LocalUnit
 
 
@@ -87,21 +87,20 @@ class ExclusiveRun:
 
 
 def inherited(
-    node: NodeName, gates: Mapping[UnitName, Epoch], saved: Mapping[UnitName, SavedState]
+    node: NodeName, gates: Mapping[UnitName, Epoch], saved: Mapping[UnitName, SavedRun]
 ) -> dict[UnitName, ExclusiveRun]:
     """Return how far an earlier agent has got, by the gates that it left open and by its memos."""
     granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
     courses = {
         unit: ExclusiveRun(epoch, was_tried=True, is_inherited=True) for unit, epoch in granted.items()
     }
-    for unit, saved_state in saved.items():
-        if saved_state.begun and gates.get(unit, saved_state.begun) == saved_state.begun:
-            courses[unit] = ExclusiveRun(
-                saved_state.begun, was_tried=True, is_inherited=True, has_begun=True
-            )
-        if saved_state.is_owed and unit in courses:
+    for unit, record in saved.items():
+        begun = record.begun_epoch if isinstance(record, SavedExclusiveRun) else EPOCH_NONE
+        if begun and gates.get(unit, begun) == begun:
+            courses[unit] = ExclusiveRun(begun, was_tried=True, is_inherited=True, has_begun=True)
+        if record.is_start_pending and unit in courses:
             courses[unit].is_unsure = True
-        ending = saved_state.ending
+        ending = record.release if isinstance(record, SavedExclusiveRun) else None
         if ending is None or (ending.unit, ending.node) != (unit, node):
             continue  # one that was copied here would give back the grant of a copy that may run
         if gates.get(unit, ending.epoch) == ending.epoch:

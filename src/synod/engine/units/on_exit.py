@@ -13,7 +13,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.model.commands import Desired, UnitExited
-from synod.model.unit_state import AUTO_RESTART, RESTART_JOBS, LocalUnit, hold_of
+from synod.model.unit_state import AUTO_RESTART, RESTART_JOBS, LocalUnit
 
 
 class ExitReporter:
@@ -46,7 +46,7 @@ class ExitReporter:
 
     def _look_at_granted(self, unit: UnitName, seen: LocalUnit) -> None:
         """Wait for the end that a hold has announced, be it to an earlier agent: it may be long over."""
-        epoch, done = Epoch(self._saved.of(hold_of(unit)).revision), self._expected.get(unit)
+        epoch, done = self._saved.hold(unit).exit_epoch, self._expected.get(unit)
         if not epoch or not self._view.are_units_read or (done is None and unit in self._told):
             return
         is_over = _rests(seen) or seen.active == "activating"
@@ -69,7 +69,7 @@ class ExitReporter:
                 self._remember(unit, EPOCH_NONE)
 
     def _remember(self, unit: UnitName, epoch: Epoch) -> None:
-        self._saved.leave(hold_of(unit), replace(self._saved.of(hold_of(unit)), revision=epoch))
+        self._saved.save(unit, replace(self._saved.hold(unit), exit_epoch=epoch))
 
     def _look_at_instance(self, unit: UnitName, seen: LocalUnit) -> None:
         view = self._view

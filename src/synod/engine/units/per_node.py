@@ -30,7 +30,7 @@ from synod.engine.units.gates import Gates
 from synod.model import adoption
 from synod.model.commands import Desired, OneshotResult
 from synod.model.rows import Grant, barred
-from synod.model.saved_state import SavedState
+from synod.model.saved_state import SavedPerNodeRun
 from synod.model.spec import Reaction, UnitSpec
 from synod.model.transaction import Transaction
 from synod.model.unit_state import UP_STATES, LocalUnit
@@ -152,9 +152,7 @@ class PerNodeController:
         self.oneshot_results: Final = OneshotResults(view)
         self._desired: dict[UnitName, int] = {}
         """Revision of the last wish carried out."""
-        self.owed: Final = {
-            unit: None for unit, saved_state in saved.of_subjects.items() if saved_state.is_owed
-        }
+        self.owed: Final = {unit: None for unit, run in saved.runs.items() if run.is_start_pending}
         """Starts that PID 1 has skipped at a closed gate: in the boot, or when it closed before them. And
         those that Upholds= asks for.
         """
@@ -164,18 +162,12 @@ class PerNodeController:
         """Starts before which the gate was closed again, and that have not got to it yet."""
         self._closed: dict[UnitName, None] = {}
         """Units whose gate was closed, until they have been read: news of a start are put off."""
-        self._held = {unit: saved_state.is_held for unit, saved_state in saved.of_subjects.items()}
+        runs = [(unit, run) for unit, run in saved.runs.items() if isinstance(run, SavedPerNodeRun)]
+        self._held = {unit: run.is_held for unit, run in runs}
         """Whether the log held each at the last look."""
-        self._by_hand = {
-            unit: saved_state.revision
-            for unit, saved_state in saved.of_subjects.items()
-            if saved_state.is_said
-        }
+        self._by_hand = {unit: run.handled_revision for unit, run in runs if run.is_started_by_hand}
         """Instances that somebody has started since a word that they are to stop, with its revision."""
-        records = saved.of_subjects.items()
-        self._overridden = {
-            unit: list(saved_state.overruled) for unit, saved_state in records if saved_state.overruled
-        }
+        self._overridden = {unit: list(run.overridden) for unit, run in runs if run.overridden}
         view.share_overridden(self._overridden)
         self._pending_claims: Final[dict[UnitName, None]] = {}
         self.pending_claims: Final[Mapping[UnitName, None]] = self._pending_claims
@@ -193,7 +185,8 @@ class PerNodeController:
         is_stopped = row.desired is Desired.STOPPED or is_lacking
         # What an earlier agent of this boot has seen to is not done twice; a rival waits for the rest.
         is_news = is_lacking or (is_stopped and not seen.is_still and self._start_check.has_conflict(unit))
-        handled = self._desired.get(unit, 0 if is_news else min(row.revision, self._saved.of(unit).revision))
+        inherited = 0 if is_news else min(row.revision, self._saved.run(unit).handled_revision)
+        handled = self._desired.get(unit, inherited)
         is_going = is_stopped and row.revision > handled
         is_open = may_be_here and not is_going and self._start_check.may_start(unit, is_running=is_running)
         own = self._view.specs[unit]
@@ -335,19 +328,21 @@ class PerNodeController:
 
     def _remember(self, unit: UnitName) -> None:
         """Bring the memo up to date, but for a job that PID 1 may not have yet: that ends with the agent."""
-        view, known = self._view, self._saved.of(unit)
+        view, known = self._view, self._saved.run(unit)
         job = view.observed(unit).job
         is_starting = view.jobs.is_being_started(unit) and job != "start"
         is_unsure = is_starting or (view.jobs.is_being_stopped(unit) and job != "stop")
-        saved_state = SavedState(
-            revision=known.revision if is_unsure else max(self._desired.get(unit, known.revision), 0),
-            cause=self._barriers.stopped_by.get(unit) or (known.cause if is_starting else None),
-            is_owed=unit in self.owed or (known.is_owed and is_starting),
-            is_said=self._by_hand.get(unit) == view.row(unit).revision,
-            overruled=tuple(self._overridden.get(unit, ())),
-            is_held=known.is_held if is_unsure else self._held.get(unit, False),
+        handled = known.handled_revision
+        was_held = isinstance(known, SavedPerNodeRun) and known.is_held
+        record = SavedPerNodeRun(
+            handled_revision=handled if is_unsure else max(self._desired.get(unit, handled), 0),
+            stopped_by=self._barriers.stopped_by.get(unit) or (known.stopped_by if is_starting else None),
+            is_start_pending=unit in self.owed or (known.is_start_pending and is_starting),
+            is_started_by_hand=self._by_hand.get(unit) == view.row(unit).revision,
+            overridden=tuple(self._overridden.get(unit, ())),
+            is_held=was_held if is_unsure else self._held.get(unit, False),
         )
-        self._saved.leave(unit, saved_state)
+        self._saved.save(unit, record)
 
     def claims_reported(self) -> None:
         """Forget the pending claims, which the reporter has queued for the log."""
@@ -360,7 +355,8 @@ class PerNodeController:
     def is_due(self, unit: UnitName) -> bool:
         """Whether this node's instance will be started as soon as it can be, without a further word."""
         row = self._view.row(unit)
-        is_unheeded = row.is_wanted and self._desired.get(unit, self._saved.of(unit).revision) < row.revision
+        handled = self._desired.get(unit, self._saved.run(unit).handled_revision)
+        is_unheeded = row.is_wanted and handled < row.revision
         is_meant = is_unheeded or unit in self.owed or unit in self._barriers.stopped_by
         return is_meant and self._may_be_here(unit)
 
@@ -379,7 +375,7 @@ class PerNodeController:
     def wanted_at_boot(self, unit: UnitName) -> None:
         """Remember that PID 1 wanted a unit before the cluster could answer."""
         self.owed[unit] = None
-        self._saved.leave(unit, replace(self._saved.of(unit), is_owed=True))
+        self._saved.save(unit, replace(self._saved.run(unit), is_start_pending=True))
 
     def forget(self, unit: UnitName) -> None:
         """Owe no start any more: a grant has come for the unit, or the word that it is to stop."""

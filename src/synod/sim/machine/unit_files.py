@@ -241,4 +241,4 @@ def put_saved_state(run: dict[str, int], unit: UnitName, saved_state: SavedState
 def saved_states_of(run: dict[str, int]) -> dict[UnitName, SavedState]:
     """Return the memos that an earlier agent left in /run/synod."""
     found = [path.split("/", 2) for path in run if path.startswith(SAVED_STATE)]
-    return {UnitName(unit): parse_saved_state(text) for _, unit, text in found}
+    return {UnitName(unit): record for _, unit, text in found if (record := parse_saved_state(text))}
