@@ -32,9 +32,11 @@ from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import StopRequests
 from synod.engine.jobs.stop_inactive import PendingStarts
 from synod.engine.request_router import RequestRouter
+from synod.engine.units.controllers import Controllers
 from synod.engine.units.exclusive import ExclusiveController
-from synod.engine.units.gates import StartLocks
+from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.on_exit import ExitReporter
+from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.reporter import Reporter
 from synod.engine.units.rogue import RogueInstances
 from synod.engine.units.spec_drift import SpecDrift
@@ -80,31 +82,18 @@ class Components:
         self.mirrors: Final = Mirrors(view, self.readiness, publisher, self.barriers, up_files, kept)
         self.drift: Final = SpecDrift(view, self.proposals)
         self.rogues: Final = RogueInstances(view, self.proposals)
-        start_locks = StartLocks(view, self.proposals)
-        self.exclusive: Final = ExclusiveController(
-            view,
-            publisher,
-            self.barriers,
-            self.start_check,
-            self.proposals,
-            self.rogues,
-            start_locks,
-            gates,
-            kept,
-        )
+        self.controllers: Final = self._controllers(view, publisher, gates, kept)
+        self.exclusive: Final = self.controllers.exclusive
+        self.per_node: Final = self.controllers.per_node
         self.exit_reporter: Final = ExitReporter(view, self.proposals, kept)
         self.rechecks: Final = Rechecks(view, self.start_check)
         self.start_requests: Final = StartRequests(
-            view,
-            self.readiness,
-            self.start_check,
-            self.exclusive,
-            self.mirrors,
-            self.proposals,
-            self.prefetch,
-            kept,
+            view, self.readiness, self.start_check, self.exclusive, self.per_node, self.mirrors,
+            self.proposals, self.prefetch, kept,
+        )  # fmt: skip
+        self.pending_starts: Final = PendingStarts(
+            view, self.barriers, self.controllers, self.proposals, kept
         )
-        self.pending_starts: Final = PendingStarts(view, self.barriers, self.exclusive, self.proposals, kept)
         self.stop_requests: Final = StopRequests(
             view, self.barriers, self.start_check, self.exclusive, self.proposals, kept,
             self.start_requests.restarts,
@@ -112,7 +101,7 @@ class Components:
         )  # fmt: skip
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
         self.departure: Final = self._departure(view, log_core, log)
-        self.reporter: Final = Reporter(view, self.proposals, self.exclusive.per_node, lease.asked)
+        self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm)
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
@@ -130,6 +119,17 @@ class Components:
             self.remote_jobs, self.departure, self.reporter, self.stop_failures, self.lease,
             self.pending_starts,
         )  # fmt: skip
+
+    def _controllers(
+        self, view: NodeView, publisher: Publisher, open_gates: dict[UnitName, Epoch], saved: SavedStates
+    ) -> Controllers:
+        gates, start_locks = Gates(view, self.proposals, open_gates), StartLocks(view, self.proposals)
+        per_node = PerNodeController(view, gates, self.barriers, self.start_check, saved)
+        exclusive = ExclusiveController(
+            view, gates, per_node, self.barriers, self.start_check, self.proposals, self.rogues, start_locks,
+            open_gates, saved,
+        )  # fmt: skip
+        return Controllers(view, exclusive, per_node, publisher, self.barriers, self.start_check, saved)
 
     def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
         return Departure(

@@ -176,7 +176,7 @@ class Node:
                 self._components.start_requests.cancellations.job_dropped(unit)
                 self._components.start_requests.restarts.job_dropped(unit, is_late=is_late)
                 self._components.stop_requests.job_dropped(unit, is_late=is_late)
-                self._components.exclusive.per_node.job_dropped(unit)
+                self._components.per_node.job_dropped(unit)
             case (
                 events.PeerStatusChanged()
                 | events.PeerAnsweredProbe()
@@ -281,7 +281,7 @@ class Node:
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
             # Only an agent that is gone can have asked for that: nobody else hears how the job ended.
             self._components.stop_failures.resists(unit.unit)
-            self._components.exclusive.per_node.resists(unit.unit)
+            self._components.per_node.resists(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
         self.view.outbox.enqueue([subject_of(unit.unit)])
         self._components.barriers.unit_seen()
@@ -336,13 +336,13 @@ class Node:
                     unit
                 )  # while the keeper has the grant under which it has run
             for unit in around:
-                components.exclusive.reconcile(unit)
+                components.controllers.reconcile(unit)
                 components.rechecks.reconcile(unit)
             for unit in touched:
                 components.drift.reconcile(unit)
                 components.stop_failures.reconcile(unit)
                 components.reporter.recheck(unit)
-                if components.exclusive.per_node.has_seen_to(unit):
+                if components.per_node.has_seen_to(unit):
                     components.reporter.stays_down(unit)
 
     # What the log says

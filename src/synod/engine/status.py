@@ -74,7 +74,7 @@ def _unit(node: Node, row: Row) -> dict[str, Json]:
     states |= dict.fromkeys(lost, "unknown")
     instances: list[Json] = [{"node": name, "state": states[name], "role": ""} for name in sorted(states)]
     placed = sorted(str(grant.node) for grant in row.grants.values())
-    if row.spec is not None and not row.spec.is_exclusive:
+    if row.is_per_node:
         placed = [str(name) for name in holders]
     return {
         "unit": row.unit,

@@ -32,7 +32,7 @@ def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: 
     if report.spec is None:
         withdraw(row, node, specs)
         row.found.pop(node, None)
-        if report.is_running and row.spec is not None and not row.spec.is_exclusive:
+        if report.is_running and row.is_per_node:
             row.found[node] = index  # it counts as soon as another node knows a limit
         return
     before, row.reports[node] = row.reports.get(node), specs.add(report.spec)

@@ -133,7 +133,7 @@ def _note(
     elif node not in row.observed or observation.active in UP_STATES or observation.active == "failed":
         row.oneshot_results.pop(node, None)  # not for "inactive": a new agent knows no more than that
     row.observed[node] = observation.active
-    if row.spec is None or row.spec.is_exclusive:
+    if not row.is_per_node:
         if row.is_seen_up and not was_up:
             transaction.serves(row)
         return

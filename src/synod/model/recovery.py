@@ -130,7 +130,7 @@ def pause(rows: Mapping[UnitName, Row], *, is_paused: bool, index: int) -> tuple
         row.is_paused = is_paused
         if not is_paused and row.failure is not None and row.failure.ends_with_pause:
             row.failure, row.revision = None, index  # with which those come back that went down with it
-        if not is_paused and any(row.lacks.values()) and row.spec is not None and not row.spec.is_exclusive:
+        if not is_paused and any(row.lacks.values()) and row.is_per_node:
             row.revision = index  # each node stops its own instance now
     return tuple(rows)
 

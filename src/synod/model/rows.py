@@ -127,6 +127,15 @@ class Row:
         )  # fmt: skip
 
     @property
+    def is_per_node(self) -> bool:
+        """Whether the adopted annotation has Instances=all. False while no annotation is adopted."""
+        return self.spec is not None and not self.spec.is_exclusive
+
+    def hosts(self) -> list[NodeName]:
+        """List the nodes that may run the unit: all that have a per-node unit, else the grant holders."""
+        return list(self.reports) if self.is_per_node else [grant.node for grant in self.grants.values()]
+
+    @property
     def is_wanted(self) -> bool:
         """Whether it should run and nothing speaks against trying."""
         return self.desired is Desired.STARTED and self.failure is None
@@ -188,13 +197,12 @@ class Row:
     @property
     def is_left_down(self) -> bool:
         """Whether the instances of what runs everywhere are said to be down, whatever is wanted of them."""
-        is_free = self.spec is not None and not self.spec.is_exclusive
-        return is_free and bool(self.observed) and self.is_seen_gone
+        return self.is_per_node and bool(self.observed) and self.is_seen_gone
 
     @property
     def has_ended(self) -> bool:
         """Whether it is down by itself, and stays so without a further word."""
-        if self.spec is not None and not self.spec.is_exclusive:
+        if self.is_per_node:
             return self.is_seen_gone
         return self.failure is not None and not self.grants
 

@@ -54,7 +54,7 @@ def take_word(
         if name in row.lacks and row.spec is not None:
             # On standby it is a clean stop that is asked for, whatever a loss would mean.
             row.lacks[name] = row.spec.stops_without_ticket or new.is_granted
-        if row.spec is not None and not row.spec.is_exclusive:
+        if row.is_per_node:
             _tell_all(row, index, is_lost=name in row.lacks)
     return tuple(row.unit for row in found)
 

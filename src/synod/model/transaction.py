@@ -41,10 +41,9 @@ def _is_still_down(row: Row, revision: int) -> bool:
 
     A later word need not be a start: there are moves, second stops, and tickets that are taken away.
     """
-    is_free = row.spec is not None and not row.spec.is_exclusive
     has_failed = row.failure is not None and not row.is_done
-    stays_down = row.desired is Desired.STOPPED or has_failed or (is_free and bool(row.lacks))
-    return (row.revision == revision or stays_down) and not (is_free and row.is_seen_up)
+    stays_down = row.desired is Desired.STOPPED or has_failed or (row.is_per_node and bool(row.lacks))
+    return (row.revision == revision or stays_down) and not (row.is_per_node and row.is_seen_up)
 
 
 def may_run(row: Row) -> bool:
@@ -186,7 +185,7 @@ class Transaction:
             row.desired, row.revision, row.failure = Desired.STARTED, self._index, None
             row.fail_counts, row.kept, row.stopped_with, row.causes = {}, None, {}, self._causes
             row.awaited = None
-            if row.spec is not None and not row.spec.is_exclusive:
+            if row.is_per_node:
                 row.forget_ends()
             self.touched[name] = None
         self.let_go(units)
@@ -418,7 +417,7 @@ class Transaction:
     def _note_stopping(self, row: Row) -> None:
         """Note where a stop finds its unit up, and the instances that go down with that."""
         for one in fall(self._rows, self._edges, [row.unit], may_run):
-            if one is row or (one.spec is not None and not one.spec.is_exclusive):
+            if one is row or one.is_per_node:
                 one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}
                 self.touched[one.unit] = None
 
@@ -492,7 +491,7 @@ class Transaction:
     def _runs_freely(self, unit: UnitName) -> bool:
         """Whether an instance of what runs everywhere is up: systemctl starts one whatever the log says."""
         row = self._rows.get(unit)
-        return row is not None and row.spec is not None and not row.spec.is_exclusive and row.is_seen_up
+        return row is not None and row.is_per_node and row.is_seen_up
 
     def _is_under_way(self, unit: UnitName) -> bool:
         """Whether a unit runs, or is to, and nobody wants it down."""

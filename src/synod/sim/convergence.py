@@ -156,7 +156,7 @@ def _untold(world: World, row: Row) -> str:
     """Say where the log is wrong about a turn, or about what runs everywhere: others go by it."""
     if has_start_lock(row):
         return f"{row.unit} keeps its turn to start"
-    names = row.reports if row.spec is not None and not row.spec.is_exclusive else ()
+    names = row.reports if row.is_per_node else ()
     for name in names:
         if (row.observed.get(name) in UP_STATES) != is_active(world[name], row.unit):
             return f"the log takes {row.unit} for {row.observed.get(name)} on {name}"

@@ -33,7 +33,7 @@ def is_tied(view: NodeView, unit: UnitName) -> bool:
 
 
 def _is_left(row: Row) -> bool:
-    return row.spec is not None and not row.spec.is_exclusive and not row.is_seen_gone
+    return row.is_per_node and not row.is_seen_gone
 
 
 def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> UnitName | None:
@@ -43,7 +43,6 @@ def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> Un
     without a word in the log needs one against a unit that is wanted.
     """
     row = view.row(unit)
-    is_free = row.spec is not None and not row.spec.is_exclusive
     for name in view.state.edges.conflicts.get(unit, ()):
         conflicting = view.row(name)
         is_up = readiness.is_up(name)
@@ -51,7 +50,7 @@ def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> Un
             is_up
             or bool(conflicting.grants)
             or _is_left(conflicting)
-            or (conflicting.comes_back and is_free)
+            or (conflicting.comes_back and row.is_per_node)
         )
         are_wanted = conflicting.is_wanted and row.is_wanted
         is_weaker = are_wanted and not is_up and (conflicting.revision, name) < (row.revision, unit)

@@ -107,8 +107,7 @@ def hosts(view: NodeView, readiness: Readiness, units: list[UnitName]) -> list[N
     """List the nodes on which some of these units may run, and that can be asked."""
     nodes = dict[NodeName, None]()
     for row in map(view.row, units):
-        is_free = row.spec is not None and not row.spec.is_exclusive
-        nodes |= dict.fromkeys(row.reports if is_free else [grant.node for grant in row.grants.values()])
+        nodes |= dict.fromkeys(row.hosts())
     there = (NodeState.ONLINE, NodeState.LEAVING)
     return [name for name in nodes if readiness.is_heard(name) and view.state.nodes[name].state in there]
 

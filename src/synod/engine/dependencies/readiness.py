@@ -73,7 +73,7 @@ class Readiness:
         """Return what the log has observed of the instances that are neither up nor over."""
         row, holders = self._view.row(unit), self.holders(unit)
         nodes = [grant.node for grant in row.grants.values()]
-        if row.spec is not None and not row.spec.is_exclusive:
+        if row.is_per_node:
             there = (name for name in row.observed if self._view.state.nodes[name].state is NodeState.ONLINE)
             nodes = [name for name in there if not row.has_ended_on(name)]
         return {row.observed.get(name) for name in nodes if name not in holders}
@@ -81,8 +81,7 @@ class Readiness:
     def _mute(self, unit: UnitName) -> list[NodeName]:
         """List the nodes that have the unit by the log, and have said nothing since this agent began."""
         row, nodes = self._view.row(unit), self._view.state.nodes
-        is_free = row.spec is not None and not row.spec.is_exclusive
-        names = row.reports if is_free else [grant.node for grant in row.grants.values()]
+        names = row.hosts()
         return [
             name
             for name in names

@@ -199,11 +199,11 @@ class StartCheck:
         Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
         """
         row = self._view.row(unit)
-        states, is_free = self._readiness.under_way(unit), row.spec is not None and not row.spec.is_exclusive
+        states = self._readiness.under_way(unit)
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
         is_at_work = not states.isdisjoint(MOVING_STATES)
-        return (is_at_work and (is_free or row.is_frozen)) or self._is_growing(unit)
+        return (is_at_work and (row.is_per_node or row.is_frozen)) or self._is_growing(unit)
 
     def is_held(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
@@ -226,8 +226,7 @@ class StartCheck:
         if unit in ground(self._view, cause):
             return False
         row = self._view.row(cause)
-        is_free = row.spec is not None and not row.spec.is_exclusive
-        is_restarted = is_free and not self._readiness.under_way(cause).isdisjoint(TRYING)
+        is_restarted = row.is_per_node and not self._readiness.under_way(cause).isdisjoint(TRYING)
         is_away = is_restarted and not self._readiness.is_up(cause)
         return self._is_unheard(cause) or is_away or self.is_rising(cause)
 
@@ -442,7 +441,7 @@ class StartCheck:
             return CheckResult(Outlook.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:
             return self._unasked(row)
-        if row.spec is not None and not row.spec.is_exclusive:
+        if row.spec is not None and row.is_per_node:
             return self._per_node(row, row.spec)
         refusals, home = self.places.refusals(unit), awaited(self._view.state, row)
         if home is not None:

@@ -199,7 +199,7 @@ class StopBarriers:
             nodes |= dict.fromkeys(grant.node for grant in row.grants.values()) | dict.fromkeys(row.found)
             nodes |= dict.fromkeys(self._readiness.claimants(name))
             nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(own, node))
-            if row.spec is not None and not row.spec.is_exclusive:
+            if row.is_per_node:
                 nodes |= dict.fromkeys(node for node in row.reports if may_have(row, state.nodes[node]))
         if not self._view.must_stop_for_lease(
             own.unit

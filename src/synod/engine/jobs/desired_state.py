@@ -296,7 +296,7 @@ class DesiredStateProposer:
                 return True  # also while instances are up that have yet to carry out that stop
             is_idle = (
                 (not row.is_wanted or row.kept is not None or is_held_up(row, self._view.state.nodes))
-                if row.spec is None or row.spec.is_exclusive
+                if not row.is_per_node
                 else not self._readiness.is_up(name)
             )
             if (
@@ -340,7 +340,7 @@ class DesiredStateProposer:
                     self._note_said(one)
 
             if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
-                set_desired = self._prefetch.set_desired(unit)
+                set_desired = self._prefetch.start_command(unit)
             else:
                 set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)
             self._proposals.put(set_desired, settled, timeout_usec=Usec(one.deadline - self._view.now))

@@ -27,11 +27,11 @@ class Prefetch:
         """Note that PID 1 has a job for the gate of a unit; of many in one transaction the first counts."""
         view, row = self._view, self._view.row(unit)
         if view.is_current and not row.grants and self._planned_at != view.state.applied:
-            for order in self.set_desired(unit).grants:
+            for order in self.start_command(unit).grants:
                 if order.node in view.connected:
                     view.outbox.send(order.node, PrefetchHint(unit=order.unit))
 
-    def set_desired(self, unit: UnitName) -> SetDesired:
+    def start_command(self, unit: UnitName) -> SetDesired:
         """Return this node's wish that a unit starts, with the grants that follow from it now."""
         state = self._view.state
         if self._set_desired is None or (self._set_desired.unit, self._planned_at) != (unit, state.applied):

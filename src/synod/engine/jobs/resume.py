@@ -32,7 +32,7 @@ class Resumption:
         self._saved = saved
         self._cancellations = cancellations
         self._stale_awaits = stale_awaits
-        self._found = saved.waiting_gates
+        self._found = list(saved.waiting_gates)
         self._said: dict[UnitName, int] = {}
         """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
         self._undecided = dict.fromkeys(self._found)

@@ -30,6 +30,7 @@ from synod.engine.jobs.waiters import STATUS_USEC, Waiters
 from synod.engine.protocol.effects import Extend
 from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
 from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.per_node import PerNodeController
 from synod.model.commands import StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
@@ -51,6 +52,7 @@ class StartRequests:
         readiness: Readiness,
         start_check: StartCheck,
         exclusive: ExclusiveController,
+        per_node: PerNodeController,
         mirrors: Mirrors,
         proposals: Proposals,
         prefetch: Prefetch,
@@ -60,9 +62,10 @@ class StartRequests:
         self._readiness = readiness
         self._start_check = start_check
         self._exclusive = exclusive
+        self._per_node = per_node
         self._mirrors = mirrors
         self.grace: Final = GracePeriod(view)
-        self._boot = BootRequests(view, proposals, exclusive.per_node.owed)
+        self._boot = BootRequests(view, proposals, per_node.owed)
         self.cancellations: Final = Cancellations(view, start_check, exclusive, proposals)
         self.stale_awaits: Final = StaleAwaits(view, mirrors)
         self.restarts: Final = Restarts(view, start_check, exclusive, self.cancellations, proposals)
@@ -181,7 +184,7 @@ class StartRequests:
     def _ask_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
         if isinstance(request, GateRequest):
-            self._exclusive.per_node.wanted_at_boot(request.unit)
+            self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
         self.waiters.reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
 

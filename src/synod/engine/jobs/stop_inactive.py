@@ -17,7 +17,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import NO_PENDING_TARGET, SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.stop_barrier import StopBarriers
-from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.controllers import Controllers
 from synod.model.saved_state import SavedPendingTarget
 from synod.model.unit_state import DRAIN, pending_of
 
@@ -32,13 +32,13 @@ class PendingStarts:
         self,
         view: NodeView,
         barriers: StopBarriers,
-        exclusive: ExclusiveController,
+        controllers: Controllers,
         proposals: Proposals,
         saved: SavedStates,
     ) -> None:
         self._view = view
         self._barriers = barriers
-        self._exclusive = exclusive
+        self._controllers = controllers
         self._proposals = proposals
         self._saved = saved
         self._later: dict[UnitName, Usec] = {}
@@ -50,7 +50,7 @@ class PendingStarts:
         self._falling: dict[UnitName, None] = {}
         self._heard: dict[UnitName, bool] = {}
         """Stops of exclusive units, and whether their wishes are on the way into the log."""
-        exclusive.defer_starts_of(self._heard)
+        controllers.exclusive.defer_starts_of(self._heard)
 
     @property
     def deadline(self) -> Usec | None:
@@ -130,15 +130,7 @@ class PendingStarts:
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
             return NO_PENDING_TARGET
         row, grant = view.row(unit), view.grant(unit)
-        if not view.is_exclusive(unit):
-            is_due = self._exclusive.per_node.is_due(unit)
-        else:
-            is_due = (
-                grant is not None
-                and not grant.is_revoked
-                and row.is_wanted
-                and not view.must_stop_for_lease(unit)
-            )
+        is_due = self._controllers.of(unit).is_pending(unit)
         if not is_due or view.jobs.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
             return NO_PENDING_TARGET
         epoch = grant.epoch if grant is not None else EPOCH_NONE
@@ -195,7 +187,7 @@ class PendingStarts:
             self._view.jobs.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
         elif self._view.is_current:
             if self._saved.pending_target(unit).revision == self._view.row(unit).revision:
-                self._exclusive.per_node.cancel(unit)
+                self._controllers.per_node.cancel(unit)
             self._forget(unit)
 
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:

@@ -15,7 +15,6 @@ from synod.base.messages import PRIORITY_NOTICE, MessageId
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.saved_state import SavedStates
 from synod.engine.context.view import EPOCH_NONE, NodeView
-from synod.engine.dependencies.publisher import Publisher
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import Prepare
@@ -37,7 +36,8 @@ class ExclusiveController:
     def __init__(
         self,
         view: NodeView,
-        publisher: Publisher,
+        gates: Gates,
+        per_node: PerNodeController,
         barriers: StopBarriers,
         start_check: StartCheck,
         proposals: Proposals,
@@ -47,7 +47,8 @@ class ExclusiveController:
         saved: SavedStates,
     ) -> None:
         self._view = view
-        self._publisher = publisher
+        self._gates = gates
+        self._per_node = per_node
         self._barriers = barriers
         self._start_check = start_check
         self._proposals = proposals
@@ -55,11 +56,6 @@ class ExclusiveController:
         self._start_locks = start_locks
         self._saved = saved
         self._runs = inherited(view.me, tried, saved.runs)
-        for unit, record in saved.runs.items():
-            if record.stopped_by:
-                barriers.note_stopped_by(unit, record.stopped_by)
-        self._gates = Gates(view, proposals, tried)
-        self.per_node: Final = PerNodeController(view, self._gates, barriers, start_check, saved)
         self._replaced: Container[UnitName] = ()
         self._deferred: Final[list[Container[UnitName]]] = []
 
@@ -75,25 +71,28 @@ class ExclusiveController:
         self._deferred.append(units)
 
     def reconcile(self, unit: UnitName) -> None:
-        """Bring one unit of this node nearer to what is wanted."""
-        spec = self._view.spec(unit)
-        if unit in self._barriers.stopped_by and self._is_back(unit):
-            self._barriers.forget_stopped_by(unit)
-        if spec is None or unit not in self._view.specs:
+        """Take the next step for a unit that is exclusive, or no longer annotated on this node."""
+        if self._view.spec(unit) is None or unit not in self._view.specs:
             self._part(unit)
-        elif spec.is_exclusive:
+        else:
             self._look_exclusive(unit)
             self._remember(unit)
-        else:
-            self._runs.pop(unit, None)
-            self.per_node.reconcile(unit)
-        self._publisher.reconcile(unit)
+
+    def is_pending(self, unit: UnitName) -> bool:
+        """Whether this node holds a usable grant of a unit whose desired state is started."""
+        view, grant = self._view, self._view.grant(unit)
+        is_granted = grant is not None and not grant.is_revoked
+        return is_granted and view.row(unit).is_wanted and not view.must_stop_for_lease(unit)
+
+    def forget(self, unit: UnitName) -> None:
+        """Drop the run of a unit that has become a per-node unit."""
+        self._runs.pop(unit, None)
 
     def _remember(self, unit: UnitName) -> None:
         """Update the saved state of an exclusive unit."""
         run, known = self._runs.get(unit), self._saved.run(unit)
         stopped_by = self._barriers.stopped_by.get(unit)
-        is_pending = run.is_unsure if run is not None else unit in self.per_node.owed
+        is_pending = run.is_unsure if run is not None else unit in self._per_node.owed
         begun = run.epoch if run is not None and run.has_begun else EPOCH_NONE
         release = run.ending if run is not None else None
         progress = (known.begun_epoch, known.release) if isinstance(known, SavedExclusiveRun) else (0, None)
@@ -106,14 +105,6 @@ class ExclusiveController:
                 release=release,
             )
             self._saved.save(unit, record)
-
-    def _is_back(self, unit: UnitName) -> bool:
-        """Whether what went down with a provider runs again, whoever has started it."""
-        seen = self._view.observed(unit)
-        is_going = (
-            self._view.jobs.is_own_stop(unit) or self._barriers.stopped_by[unit] in self._barriers.going
-        )
-        return not (seen.is_down or seen.is_unclear or is_going) and self._start_check.may_start(unit)
 
     def _part(self, unit: UnitName) -> None:
         """Let go of a unit that is masked, or not annotated here any more, once nothing of it runs.
@@ -194,7 +185,7 @@ class ExclusiveController:
         return bool(adoption.conflict(self._view.row(unit), state.nodes, state.specs))
 
     def _run(self, unit: UnitName, epoch: Epoch) -> ExclusiveRun:
-        self.per_node.forget(unit)
+        self._per_node.forget(unit)
         run = self._runs.get(unit)
         if run is None or run.epoch != epoch:
             run = self._runs[unit] = ExclusiveRun(epoch, word=self._view.row(unit).revision)

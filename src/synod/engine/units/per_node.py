@@ -352,7 +352,7 @@ class PerNodeController:
         """Whether the last word on a unit that runs everywhere was carried out here."""
         return unit in self._desired and self._desired[unit] >= self._view.row(unit).revision
 
-    def is_due(self, unit: UnitName) -> bool:
+    def is_pending(self, unit: UnitName) -> bool:
         """Whether this node's instance will be started as soon as it can be, without a further word."""
         row = self._view.row(unit)
         handled = self._desired.get(unit, self._saved.run(unit).handled_revision)

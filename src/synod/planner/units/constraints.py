@@ -119,9 +119,9 @@ def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Place
             continue
         if not is_at(state, other, node, placed):
             row = state.rows.get(other)
-            is_free = row is not None and row.spec is not None and not row.spec.is_exclusive
+            is_per_node = row is not None and row.is_per_node
             yield Reason(
-                -INFINITY, f"ColocateWith={other}, which is not {'up' if is_free else 'placed'} there"
+                -INFINITY, f"ColocateWith={other}, which is not {'up' if is_per_node else 'placed'} there"
             )
         elif _is_up_elsewhere(state, other, node, placed):
             yield Reason(1 - INFINITY, f"ColocateWith={other}, which is up elsewhere and not yet there")

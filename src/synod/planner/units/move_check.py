@@ -38,5 +38,4 @@ def _lacking(state: ClusterState, spec: UnitSpec) -> UnitName | None:
 
 
 def _is_down(row: Row) -> bool:
-    is_free = row.spec is not None and not row.spec.is_exclusive
-    return row.is_left_down if is_free else not row.grants and not row.found
+    return row.is_left_down if row.is_per_node else not row.grants and not row.found

@@ -250,7 +250,7 @@ class Placer:
     def _goes_along(self, unit: UnitName, leader: UnitName, placed: Placed) -> bool:
         """Whether a unit would be where another one goes; what runs everywhere goes nowhere."""
         row = self._state.rows.get(unit)
-        if row is not None and row.spec is not None and not row.spec.is_exclusive:
+        if row is not None and row.is_per_node:
             return False
         return unit in self._state.edges.followed_by.get(leader, ()) or not placed.get(unit)
 

@@ -190,7 +190,7 @@ def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[Un
     if unit in state.rows:
         obstacles += [*on_node(state, unit, node, path), *at_home(state, unit, node)]
         row = state.rows[unit]
-        if not obstacles and row.spec is not None and not row.spec.is_exclusive:
+        if not obstacles and row.is_per_node:
             return (remedies.ask_for(row),)  # it is down on that node alone
     return obstacles[0] if obstacles and all(obstacles) else ()
 

@@ -1,0 +1,74 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Passes each unit to the controller of its kind: exclusive, or per-node (Instances=all).
+
+The two kinds share an interface, not a mechanism. An exclusive unit runs under a grant from the log. A
+per-node unit needs no grant, so starting or stopping one instance needs neither a commit nor a quorum.
+"""
+
+from typing import Final, Protocol
+
+from synod.base.ids import UnitName
+from synod.engine.context.saved_state import SavedStates
+from synod.engine.context.view import NodeView
+from synod.engine.dependencies.publisher import Publisher
+from synod.engine.dependencies.start_check import StartCheck
+from synod.engine.dependencies.stop_barrier import StopBarriers
+from synod.engine.units.exclusive import ExclusiveController
+from synod.engine.units.per_node import PerNodeController
+
+
+class Controller(Protocol):
+    """Starts and stops this node's units of one kind."""
+
+    def reconcile(self, unit: UnitName) -> None:
+        """Take the next step from the unit's observed state towards its desired state."""
+
+    def is_pending(self, unit: UnitName) -> bool:
+        """Whether this node will start the unit, which is down, as soon as it can and without a request."""
+
+
+class Controllers:
+    """The controllers of both kinds, and the steps that are the same for both."""
+
+    def __init__(
+        self,
+        view: NodeView,
+        exclusive: ExclusiveController,
+        per_node: PerNodeController,
+        publisher: Publisher,
+        barriers: StopBarriers,
+        start_check: StartCheck,
+        saved: SavedStates,
+    ) -> None:
+        self._view = view
+        self.exclusive: Final = exclusive
+        self.per_node: Final = per_node
+        self._publisher = publisher
+        self._barriers = barriers
+        self._start_check = start_check
+        for unit, record in saved.runs.items():
+            if record.stopped_by:
+                barriers.note_stopped_by(unit, record.stopped_by)
+
+    def of(self, unit: UnitName) -> Controller:
+        """Return a unit's controller. A unit is exclusive if the adopted or the local annotation says so."""
+        return self.exclusive if self._view.is_exclusive(unit) else self.per_node
+
+    def reconcile(self, unit: UnitName) -> None:
+        """Reconcile one unit of this node by its adopted annotation, and publish whether it is up."""
+        spec = self._view.spec(unit)
+        if unit in self._barriers.stopped_by and self._runs_again(unit):
+            self._barriers.forget_stopped_by(unit)
+        if spec is None or spec.is_exclusive or unit not in self._view.specs:
+            self.exclusive.reconcile(unit)  # a unit that has lost its annotation may still hold a grant
+        else:
+            self.exclusive.forget(unit)
+            self.per_node.reconcile(unit)
+        self._publisher.reconcile(unit)
+
+    def _runs_again(self, unit: UnitName) -> bool:
+        """Whether a unit that was stopped with its provider runs again, whoever has started it."""
+        observed, provider = self._view.observed(unit), self._barriers.stopped_by[unit]
+        is_stopping = self._view.jobs.is_own_stop(unit) or provider in self._barriers.going
+        is_running = not (observed.is_down or observed.is_unclear or is_stopping)
+        return is_running and self._start_check.may_start(unit)
