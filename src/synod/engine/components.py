@@ -100,10 +100,10 @@ class Components:
             self.exit_reporter, self.pending_starts, restart_deps,
         )  # fmt: skip
         self.remote_jobs: Final = RemoteJobs(view, self.readiness)
-        self.departure: Final = self._departure(view, log_core, log)
         self.reporter: Final = Reporter(view, self.proposals, self.per_node, lease.asked)
         self.lease: Final = Lease(view, lease, log.confirm)
         self.watchdog: Final = WatchdogControl(view, self.lease, self.exclusive)
+        self.departure: Final = self._departure(view, log_core, log)
         self.stop_failures: Final = StopFailures(view, self.lease, self.proposals, lambda: log_core.voters)
         self.fencing: Final = Fencing(view, self.proposals)
         self.failure_detector: Final = FailureDetector(
@@ -133,9 +133,14 @@ class Components:
 
     def _departure(self, view: NodeView, log_core: LogCore, log: LogAdapter) -> Departure:
         return Departure(
-            view, self.proposals, log.hand_over, lambda: view.me in log_core.electors,
-            lambda: self.exclusive.is_holding, lambda: log.is_needed,
-        )  # fmt: skip
+            view,
+            self.proposals,
+            hand_over=log.hand_over,
+            is_voter=lambda: view.me in log_core.electors,
+            is_needed=lambda: log.is_needed,
+            is_holding=lambda: self.exclusive.is_holding,
+            may_watchdog_fire=lambda: self.watchdog.may_fire,
+        )
 
     def _request_router(self, view: NodeView, log_core: LogCore) -> RequestRouter:
         return RequestRouter(

@@ -209,12 +209,12 @@ def counts_leases_from_the_answer(patch: Patch) -> None:
 
 def arms_no_watchdog(patch: Patch) -> None:
     patch.setattr(WatchdogControl, "_reconcile_watchdog", lambda self, is_holding: None)
-    patch.setattr(WatchdogControl, "_is_covered", True)
+    patch.setattr(WatchdogControl, "_covers_lease", True)
 
 
 def pings_a_watchdog_that_does_not_cover_the_lease(patch: Patch) -> None:
     """A fuse that was lit just now burns longer than a lease that is older."""
-    patch.setattr(WatchdogControl, "_is_covered", True)
+    patch.setattr(WatchdogControl, "_covers_lease", True)
 
 
 def believes_devices_that_fail(patch: Patch) -> None:

@@ -1,14 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Farewells: a node that shuts down, an agent that stops while units run, a node that leaves for good.
+"""Orderly departures: the machine shuts down, the agent stops, or the node leaves the cluster for good.
 
-Each commits what it is about to do before it does it (safety rules 4.1 and 4.2), and none waits for ever:
-without a quorum a shutdown goes on by itself, barriers direct.
+A node that just disappears is declared lost and is fenced. So each departure first commits the node's new
+state to the log, and only then lets units stop or the watchdog be disarmed (docs/safety.md, 4.1 and 4.2).
+Every wait has a timeout, so that a machine can shut down without a quorum.
+
+- Shutdown: commit ``leaving``, let PID 1 stop the units, and keep the agent until their ends are committed.
+- Agent stop: commit ``unmanaged`` and wait until the watchdog is disarmed. The units keep running. Without
+  that commit the watchdog stays armed, and the exclusive units stop when the lease expires.
+- ``synodctl leave``: see DepartureState, which docs/state-machines.md draws.
+
+The three can overlap: a machine may shut down during a leave. A shutdown cannot be undone and an agent stop
+is a single wait, so only the leave needs a state machine.
 """
 
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final
 
 from synod.base.exits import ExitStatus
+from synod.base.transitions import Transitions
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
@@ -16,147 +27,263 @@ from synod.engine.protocol.effects import Left, Reply
 from synod.model.commands import NodeState, RequestedRole, SetNode
 from synod.model.state import Change
 
-QUIT_USEC: Final = Usec(15 * USEC_PER_SEC)
-"""How long an agent's stop waits for its word, below TimeoutStopSec= of synod.service."""
+AGENT_STOP_USEC: Final = Usec(15 * USEC_PER_SEC)
+"""Timeout of an agent stop; shorter than TimeoutStopSec= of synod.service."""
 QUORUM_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a shutdown or an agent's stop waits for its word to be committed."""
-FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
+"""Timeout of each of the two waits of a shutdown."""
 LEAVE_USEC: Final = Usec(300 * USEC_PER_SEC)
-"""How long ``leave`` waits for the node's units to stop."""
+"""Timeout of ``synodctl leave``, which has to wait for this node's units to stop."""
+FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
+
+Clients = dict[int, Usec]
+"""Clients that wait for a reply, each with the time at which its wait ends."""
+
+
+class DepartureState(Enum):
+    """The progress of ``synodctl leave``. Units start on this node only in STAYING."""
+
+    STAYING = auto()
+    LEAVING = auto()
+    """``leaving`` is proposed. Waits for the commit, for the release of all grants, and for a successor."""
+    LEAVE_PROPOSED = auto()
+    """``left`` is proposed."""
+    LEAVE_COMMITTED = auto()
+    """Waits until this node is no voter: without it the remaining voters might have no majority."""
+    FORCED = auto()
+    """Leaves without a quorum. Waits until no exclusive unit runs here and the watchdog is disarmed."""
+    FORCED_AFTER_COMMIT = auto()
+    """As FORCED, but an earlier leave was committed, so a timeout cannot return to STAYING."""
+    LEFT = auto()
+    """The agent was told to forget the cluster."""
+
+
+class DepartureInput(Enum):
+    """A request or a result that changes the DepartureState."""
+
+    LEAVE = auto()
+    FORCE = auto()
+    GRANTS_RELEASED = auto()
+    LAST_NODE = auto()
+    """As GRANTS_RELEASED, but all other nodes have left, so there is nothing to commit."""
+    COMMITTED = auto()
+    OUTCOME_UNKNOWN = auto()
+    NOT_NEEDED_AS_VOTER = auto()
+    UNITS_STOPPED = auto()
+    TIMED_OUT = auto()
+    """The wait of the last client has ended."""
+
+
+# A forced leave does not withdraw the proposal of ``left``, so its result may arrive in FORCED or in LEFT.
+# It cannot arrive in STAYING: the proposal times out before a forced leave that began later.
+DEPARTURE_TRANSITIONS: Final = Transitions({
+    DepartureState.STAYING: {
+        DepartureInput.LEAVE: DepartureState.LEAVING,
+        DepartureInput.FORCE: DepartureState.FORCED,
+    },
+    DepartureState.LEAVING: {
+        DepartureInput.GRANTS_RELEASED: DepartureState.LEAVE_PROPOSED,
+        DepartureInput.LAST_NODE: DepartureState.LEAVE_COMMITTED,
+        DepartureInput.TIMED_OUT: DepartureState.STAYING,
+        DepartureInput.FORCE: DepartureState.FORCED,
+    },
+    DepartureState.LEAVE_PROPOSED: {
+        DepartureInput.COMMITTED: DepartureState.LEAVE_COMMITTED,
+        DepartureInput.OUTCOME_UNKNOWN: DepartureState.STAYING,
+        DepartureInput.FORCE: DepartureState.FORCED,
+    },
+    DepartureState.LEAVE_COMMITTED: {
+        DepartureInput.NOT_NEEDED_AS_VOTER: DepartureState.LEFT,
+        DepartureInput.FORCE: DepartureState.FORCED_AFTER_COMMIT,
+    },
+    DepartureState.FORCED: {
+        DepartureInput.UNITS_STOPPED: DepartureState.LEFT,
+        DepartureInput.TIMED_OUT: DepartureState.STAYING,
+        DepartureInput.COMMITTED: DepartureState.FORCED_AFTER_COMMIT,
+        DepartureInput.OUTCOME_UNKNOWN: DepartureState.FORCED,
+    },
+    DepartureState.FORCED_AFTER_COMMIT: {
+        DepartureInput.UNITS_STOPPED: DepartureState.LEFT,
+        DepartureInput.TIMED_OUT: DepartureState.LEAVE_COMMITTED,
+    },
+    DepartureState.LEFT: {
+        DepartureInput.COMMITTED: DepartureState.LEFT,
+        DepartureInput.OUTCOME_UNKNOWN: DepartureState.LEFT,
+        DepartureInput.FORCE: DepartureState.FORCED,
+    },
+})  # fmt: skip
 
 
 class Departure:
-    """The three ways in which a node goes."""
+    """Handles the three kinds of departure. Owns ``view.is_shutting_down`` and ``view.is_leaving``."""
 
     def __init__(
         self,
         view: NodeView,
         proposals: Proposals,
+        *,
         hand_over: Callable[[], None],
         is_voter: Callable[[], bool],
-        is_holding: Callable[[], bool],
         is_needed: Callable[[], bool],
+        is_holding: Callable[[], bool],
+        may_watchdog_fire: Callable[[], bool],
     ) -> None:
+        """Take the queries that other components answer.
+
+        ``hand_over`` transfers the leadership, if this node has it. ``is_needed``: this node is one of two
+        voters, and the other has no majority without it. ``is_holding``: an exclusive unit may run here.
+        """
         self._view = view
         self._proposals = proposals
         self._hand_over = hand_over
         self._is_voter = is_voter
-        self._is_holding = is_holding
         self._is_needed = is_needed
-        self._draining: dict[int, Usec] = {}
-        self._leaving: dict[int, Usec] = {}
-        self._parting: dict[int, Usec] = {}
-        """At the end of a shutdown: the last grants are given back, and ends told, before the agent goes."""
-        self._quitting: dict[int, Usec] = {}
-        """The agent stops: after the word is committed and the fuse is out, or after the last unit is."""
-        self._is_said = False
-        self._has_left = False
-        self._is_forced = False
+        self._is_holding = is_holding
+        self._may_watchdog_fire = may_watchdog_fire
+        self._state = DepartureState.STAYING
+        self._shutdown_clients: Final[Clients] = {}
+        """At the beginning of a shutdown: they wait until ``leaving`` is committed."""
+        self._final_clients: Final[Clients] = {}
+        """At the end of a shutdown: they keep the agent running until the units' ends are committed."""
+        self._agent_stop_clients: Final[Clients] = {}
+        self._leave_clients: Final[Clients] = {}
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first of those who wait has waited long enough."""
-        if not (self._draining or self._leaving or self._parting or self._quitting):
+        """When the first client's wait ends; None if no client waits."""
+        if not (
+            self._shutdown_clients or self._final_clients or self._agent_stop_clients or self._leave_clients
+        ):
             return None
-        waiting = (
-            *self._draining.values(),
-            *self._leaving.values(),
-            *self._parting.values(),
-            *self._quitting.values(),
-        )
-        return min(waiting)
+        tables = (self._shutdown_clients, self._final_clients, self._agent_stop_clients, self._leave_clients)
+        return min(until for clients in tables for until in clients.values())
+
+    def reconcile(self) -> None:
+        """Reply to the clients whose condition now holds, and advance a leave."""
+        if self._shutdown_clients and self._view.is_departure_committed and not self._is_needed():
+            self._reply_all(self._shutdown_clients)
+        if self._final_clients and not self._holds_grants() and not self._has_unreported_ends():
+            self._reply_all(self._final_clients)
+        if self._agent_stop_clients and self._may_agent_stop():
+            self._reply_all(self._agent_stop_clients)
+        if self._state is not DepartureState.STAYING:
+            self._reconcile_leave()
+
+    def tick(self) -> None:
+        """Reply to the clients whose wait has ended. A shutdown or an agent stop then continues anyway."""
+        success = ExitStatus.SUCCESS
+        self._reply_overdue(self._shutdown_clients, success, "going down without the cluster's word")
+        text = "going while the cluster takes units for running here"
+        self._reply_overdue(self._final_clients, success, text)
+        text = "the log did not accept it and units run on: the fuse will reset this machine"
+        self._reply_overdue(self._agent_stop_clients, success, text if self._may_watchdog_fire() else "")
+        self._reply_overdue(self._leave_clients, ExitStatus.TIMEOUT, self._explain_delay())
+        if not self._leave_clients and self._is_forced:
+            self._apply(DepartureInput.TIMED_OUT)
+        elif not self._leave_clients and self._state is DepartureState.LEAVING:
+            self._apply(DepartureInput.TIMED_OUT)
+            self._propose_online()
+
+    # Shutdown and agent stop
 
     def shut_down(self, client: int) -> None:
-        """Commit that this node is leaving, before PID 1 stops the first of its units.
+        """Begin a shutdown, and reply when the log lists this node as leaving.
 
-        The units still run when this is asked, and their stop jobs wait for the answer; what depends on
-        them is stopped by their barriers.
+        The units are still running, and their stop jobs wait for the reply. Their stop barriers then stop
+        the dependents on other nodes.
         """
         self.shutdown_begun()
-        self._draining[client] = Usec(self._view.now + QUORUM_USEC)
+        self._shutdown_clients[client] = Usec(self._view.now + QUORUM_USEC)
 
     def shutdown_begun(self) -> None:
-        """Note that the machine is about to go down."""
+        """Record that the machine is shutting down, and propose ``leaving``. Later calls do nothing."""
         if self._view.is_shutting_down:
             return
         self._view.set_shutting_down()
         self._view.outbox.enqueue(self._view.specs)
         if self._view.is_member:
             self._hand_over()
-            # However late it is accepted: while the log calls this node online, it is given units.
-            self._say(NodeState.LEAVING, lambda _: None, timeout_usec=FOR_EVER)
+            # Never give up: the planner assigns units to this node while the log lists it as online.
+            self._propose(NodeState.LEAVING, FOR_EVER)
 
     def unmanage(self, client: int) -> None:
-        """Say that the agent stops, while its units run on or after they were stopped."""
+        """Reply when the agent may exit. Outside a shutdown, first propose ``unmanaged``."""
         if not self._view.is_current:
             self._reply(client, ExitStatus.SUCCESS, "")
-            return
-        if self._view.is_shutting_down:
-            self._parting[client] = Usec(self._view.now + QUORUM_USEC)
-            return
-        self._hand_over()
-        self._quitting[client] = Usec(self._view.now + QUIT_USEC)
-        self._say(NodeState.UNMANAGED, lambda _: None, timeout_usec=QUIT_USEC)
+        elif self._view.is_shutting_down:
+            self._final_clients[client] = Usec(self._view.now + QUORUM_USEC)
+        else:
+            self._hand_over()
+            self._agent_stop_clients[client] = Usec(self._view.now + AGENT_STOP_USEC)
+            self._propose(NodeState.UNMANAGED, AGENT_STOP_USEC)
 
-    def _quit(self) -> None:
+    def _may_agent_stop(self) -> bool:
+        if self._may_watchdog_fire():
+            return False
         row = self._view.state.nodes.get(self._view.me)
-        is_free = row is None or (row.state is NodeState.UNMANAGED and not self._is_needed())
-        if is_free or self._view.must_yield:
-            for client in self._quitting:
-                self._reply(client, ExitStatus.SUCCESS, "")
-            self._quitting.clear()
+        is_released = row is None or (row.state is NodeState.UNMANAGED and not self._is_needed())
+        # With an expiring lease, a disarmed watchdog means that all exclusive units have stopped.
+        return is_released or self._view.must_stop_exclusive
+
+    def _holds_grants(self) -> bool:
+        return any(row.grant_on(self._view.me) is not None for row in self._view.state.rows.values())
+
+    def _has_unreported_ends(self) -> bool:
+        """Whether the log lists a local instance of a per-node unit as running that is down or stopping.
+
+        If the agent exited now, the log would keep that error until this node returns.
+        """
+        view = self._view
+        rows = (view.row(unit) for unit in view.specs if not view.is_exclusive(unit))
+        listed = (row.unit for row in rows if view.me in row.observed and not row.has_ended_on(view.me))
+        return any(not seen.is_up or seen.job == "stop" for seen in map(view.observed, listed))
+
+    # Leaving the cluster
 
     def leave(self, client: int, *, is_forced: bool = False) -> None:
-        """Stop this node's units and leave the cluster for good; if forced, without its word."""
-        if is_forced:
-            self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
-            self._is_forced = True
-            self._view.set_leaving(is_leaving=True)
-            self._view.outbox.enqueue(self._view.specs)
-            return
-        if not self._view.is_member:
+        """Stop this node's units, leave the cluster for good, and reply.
+
+        A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
+        if this node is no member, TIMEOUT after LEAVE_USEC, and OUTCOME_UNKNOWN if ``left`` was proposed
+        and its commit was not observed.
+        """
+        view = self._view
+        if not is_forced and not view.is_member:
             self._reply(client, ExitStatus.NOT_CONFIGURED, "this node is not a member of a cluster")
             return
-        self._leaving[client] = Usec(self._view.now + LEAVE_USEC)
-        if not self._view.is_leaving:
-            self._view.set_leaving(is_leaving=True)
-            self._view.outbox.enqueue(self._view.specs)
-            self._say(NodeState.LEAVING, lambda _: None, timeout_usec=LEAVE_USEC)
+        self._leave_clients[client] = Usec(view.now + LEAVE_USEC)
+        if is_forced:
+            if not self._is_forced:
+                self._apply(DepartureInput.FORCE)
+            view.outbox.enqueue(view.specs)
+        elif self._state is DepartureState.STAYING:
+            self._apply(DepartureInput.LEAVE)
+            view.outbox.enqueue(view.specs)
+            self._propose(NodeState.LEAVING, LEAVE_USEC)
 
-    def reconcile(self) -> None:
-        """Go on where the units are down."""
-        if self._draining and self._view.is_departure_committed and not self._is_needed():
-            for client in self._draining:
-                self._reply(client, ExitStatus.SUCCESS, "")
-            self._draining.clear()
-        if self._parting and not self._holds_grants() and not self._has_untold_ends():
-            for client in self._parting:
-                self._reply(client, ExitStatus.SUCCESS, "")
-            self._parting.clear()
-        if self._quitting and not self._view.is_watchdog_armed:
-            self._quit()
+    def _apply(self, cause: DepartureInput) -> None:
+        self._state = DEPARTURE_TRANSITIONS.next(self._state, cause)
+        self._view.set_leaving(is_leaving=self._state is not DepartureState.STAYING)
+
+    @property
+    def _is_forced(self) -> bool:
+        return self._state in (DepartureState.FORCED, DepartureState.FORCED_AFTER_COMMIT)
+
+    def _reconcile_leave(self) -> None:
         if self._is_forced:
-            self._look_forced()
-        else:
-            self._look_leaving()
-
-    def _look_leaving(self) -> None:
-        is_done = self._view.is_departure_committed and not self._holds_grants()
-        if self._leaving and is_done and not self._is_said:
+            self._reconcile_forced()
+            return
+        is_leaving = self._state is DepartureState.LEAVING
+        if is_leaving and self._view.is_departure_committed and not self._holds_grants():
             if self._is_last():
-                self._is_said = self._has_left = True
+                self._apply(DepartureInput.LAST_NODE)
             elif not self._is_voter() or self._has_successor():
-                self._is_said = True
+                self._apply(DepartureInput.GRANTS_RELEASED)
                 self._hand_over()
-                self._say(NodeState.LEFT, self._left, timeout_usec=LEAVE_USEC)
-        # A voter that went at once would leave the others without a majority of voters.
-        if self._has_left and (not self._is_voter() or self._is_last()):
-            self._has_left = False
-            self._end_leave(ExitStatus.SUCCESS, "")
-            self._view.outbox.put(Left())
+                self._propose(NodeState.LEFT, LEAVE_USEC, self._left_settled)
+        if self._state is DepartureState.LEAVE_COMMITTED and (not self._is_voter() or self._is_last()):
+            self._finish_leave(DepartureInput.NOT_NEEDED_AS_VOTER)
 
-    def _look_forced(self) -> None:
-        """Go once nothing exclusive runs here; for the others this node stays what it is."""
+    def _reconcile_forced(self) -> None:
         view = self._view
         if not view.are_units_read:
             return
@@ -164,20 +291,37 @@ class Departure:
             seen = view.observed(unit)
             if spec.is_exclusive and not seen.is_down and seen.active != "deactivating" and not seen.job:
                 view.jobs.stop(unit)
-        if not self._is_holding() and not view.is_watchdog_armed:
-            self._is_forced = False
-            self._end_leave(ExitStatus.SUCCESS, "")
-            view.outbox.put(Left())
+        if not self._is_holding() and not self._may_watchdog_fire():
+            self._finish_leave(DepartureInput.UNITS_STOPPED)
+
+    def _left_settled(self, change: Change | None) -> None:
+        if change is not None:
+            self._apply(DepartureInput.COMMITTED)
+            return
+        self._apply(DepartureInput.OUTCOME_UNKNOWN)
+        self._propose_online()
+        text = "the cluster's log did not accept it; the node may or may not have left"
+        self._reply_all(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, text)
+
+    def _finish_leave(self, cause: DepartureInput) -> None:
+        self._apply(cause)
+        self._reply_all(self._leave_clients)
+        self._view.outbox.put(Left())
+
+    def _propose_online(self) -> None:
+        """Undo the ``leaving`` entry of a leave that has failed."""
+        self._view.outbox.enqueue(self._view.specs)
+        self._propose(NodeState.ONLINE, FOR_EVER)
 
     def _is_last(self) -> bool:
-        """Whether all others have left: with this node the cluster ends."""
+        """Whether all other nodes have left, so that the cluster ends with this node."""
         return all(
             name == self._view.me or node.state is NodeState.LEFT
             for name, node in self._view.state.nodes.items()
         )
 
     def _has_successor(self) -> bool:
-        """Whether somebody is there who can vote in this node's place."""
+        """Whether another node is online that can vote in place of this node."""
         return any(
             name != self._view.me
             and node.state is NodeState.ONLINE
@@ -185,78 +329,34 @@ class Departure:
             for name, node in self._view.state.nodes.items()
         )
 
-    def _left(self, change: Change | None) -> None:
-        if change is not None:
-            self._has_left = True
-        else:
-            self._is_said = False
-            self._stay()
-            text = "the cluster's log did not accept it; the node may or may not have left"
-            self._end_leave(ExitStatus.OUTCOME_UNKNOWN, text)
-
-    def _end_leave(self, status: ExitStatus, text: str) -> None:
-        for client in self._leaving:
-            self._reply(client, status, text)
-        self._leaving.clear()
-
-    def tick(self) -> None:
-        """Give up on what took too long."""
-        for client, until in list(self._draining.items()):
-            if until <= self._view.now:
-                del self._draining[client]
-                self._reply(client, ExitStatus.SUCCESS, "going down without the cluster's word")
-        for client, until in list(self._parting.items()):
-            if until <= self._view.now:
-                del self._parting[client]
-                text = "going while the cluster takes units for running here"
-                self._reply(client, ExitStatus.SUCCESS, text)
-        for client, until in list(self._quitting.items()):
-            if until <= self._view.now:
-                del self._quitting[client]
-                text = "the log did not accept it and units run on: the fuse will reset this machine"
-                self._reply(client, ExitStatus.SUCCESS, text if self._view.is_watchdog_armed else "")
-        self._tick_leaving()
-
-    def _tick_leaving(self) -> None:
-        for client, until in list(self._leaving.items()):
-            if until <= self._view.now:
-                del self._leaving[client]
-                self._reply(client, ExitStatus.TIMEOUT, self._explain_delay())
-        if not self._leaving and self._is_forced:
-            self._is_forced = False
-            self._view.set_leaving(is_leaving=False)
-        elif not self._leaving and not self._is_said and self._view.is_leaving:
-            self._stay()
-
-    def _stay(self) -> None:
-        """Take ``leave`` back."""
-        self._view.set_leaving(is_leaving=False)
-        self._view.outbox.enqueue(self._view.specs)
-        self._say(NodeState.ONLINE, lambda _: None, timeout_usec=FOR_EVER)
-
     def _explain_delay(self) -> str:
-        if self._has_left:
+        if self._state in (DepartureState.LEAVE_COMMITTED, DepartureState.FORCED_AFTER_COMMIT):
             return "this node has left, but waits for another one to take its vote; keep it running"
         if self._holds_grants():
             return "this node's units did not stop in time; it has not left"
         return "no other node is online that could vote in this one's place; it has not left"
 
-    def _holds_grants(self) -> bool:
-        return any(row.grant_on(self._view.me) is not None for row in self._view.state.rows.values())
+    # Proposals and replies
 
-    def _has_untold_ends(self) -> bool:
-        """Whether the log takes an instance for running that ends: it would until this node is back."""
-        view = self._view
-        free = (view.row(unit) for unit in view.specs if not view.is_exclusive(unit))
-        alive = (row.unit for row in free if view.me in row.observed and not row.has_ended_on(view.me))
-        return any(not seen.is_up or seen.job == "stop" for seen in map(view.observed, alive))
-
-    def _say(
-        self, state: NodeState, settled: Callable[[Change | None], None], *, timeout_usec: Usec = QUORUM_USEC
+    def _propose(
+        self, state: NodeState, timeout_usec: Usec, settled: Callable[[Change | None], None] | None = None
     ) -> None:
-        """Say what becomes of this node; who goes promises no fuse, who stays first has to light it."""
+        """Propose this node's new state, and withdraw the announcement of its watchdog.
+
+        A departing node disarms the watchdog. A node that stays must arm it before announcing it again.
+        """
         command = SetNode(node=self._view.me, state=state, boot=self._view.boot, has_watchdog=False)
-        self._proposals.put(command, settled, timeout_usec=timeout_usec)
+        self._proposals.put(command, settled or (lambda _: None), timeout_usec=timeout_usec)
+
+    def _reply_all(self, clients: Clients, status: ExitStatus = ExitStatus.SUCCESS, text: str = "") -> None:
+        for client in clients:
+            self._reply(client, status, text)
+        clients.clear()
+
+    def _reply_overdue(self, clients: Clients, status: ExitStatus, text: str) -> None:
+        for client in [client for client, until in clients.items() if until <= self._view.now]:
+            del clients[client]
+            self._reply(client, status, text)
 
     def _reply(self, client: int, status: ExitStatus, text: str) -> None:
         self._view.outbox.put(Reply(client=client, status=status, text=text))

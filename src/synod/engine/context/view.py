@@ -14,6 +14,7 @@ from typing import Final
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.context.job_tracker import JobTracker
+from synod.engine.context.lease_state import LeaseState
 from synod.engine.context.outbox import Outbox
 from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import Grant, Row
@@ -71,8 +72,8 @@ class NodeView:
 
         # The setters and share methods below describe these fields and name their owners.
         self.is_registered = self.is_announcing_watchdog = False
-        self.may_open = self.is_cut_off = self.must_yield = False
-        self.is_watchdog_armed, self.is_protected = False, True
+        self.lease_state = LeaseState.NONE
+        self.is_protected = True
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
@@ -130,23 +131,16 @@ class NodeView:
         """Continue as a new incarnation after this node was fenced."""
         self.boot = boot
 
-    def set_lease(self, *, may_open: bool, is_cut_off: bool, must_yield: bool) -> None:
-        """Record what the lease permits.
+    def set_lease_state(self, state: LeaseState) -> None:
+        """Record whether the lease lets exclusive units start, or requires them to stop."""
+        self.lease_state = state
 
-        ``may_open``: gates of exclusive units may open; the lease is fresh and any needed watchdog is armed.
-        ``is_cut_off``: the lease is expiring.
-        ``must_yield``: the lease is expiring and the watchdog will fire, so exclusive units must stop.
+    def set_protected(self, *, is_protected: bool) -> None:
+        """Record whether the watchdog covers the lease, or no exclusive unit runs here.
+
+        Only then may this node announce a watchdog in the log.
         """
-        self.may_open, self.is_cut_off, self.must_yield = may_open, is_cut_off, must_yield
-
-    def set_watchdog(self, *, is_armed: bool, is_protected: bool) -> None:
-        """Record the state of the watchdog.
-
-        ``is_armed``: it is armed or being armed, so the machine resets unless the lease is renewed.
-        ``is_protected``: it covers the lease, or no exclusive unit runs here. Only then may this node
-        announce a watchdog in the log.
-        """
-        self.is_watchdog_armed, self.is_protected = is_armed, is_protected
+        self.is_protected = is_protected
 
     # Owned by fencing/stop_failure.py
 
@@ -233,6 +227,21 @@ class NodeView:
         )
 
     @property
+    def may_open(self) -> bool:
+        """Whether the lease lets the gates of exclusive units open."""
+        return self.lease_state is LeaseState.VALID
+
+    @property
+    def is_lease_expiring(self) -> bool:
+        """Whether the lease was not renewed in time."""
+        return self.lease_state is LeaseState.EXPIRING or self.lease_state is LeaseState.EXPIRING_MUST_STOP
+
+    @property
+    def must_stop_exclusive(self) -> bool:
+        """Whether all exclusive units must stop, because other nodes take over when the lease expires."""
+        return self.lease_state is LeaseState.EXPIRING_MUST_STOP
+
+    @property
     def is_fenceable(self) -> bool:
         """Whether another node's fence device replaces this node's watchdog. Evaluated in every step."""
         if self.is_self_fencing:
@@ -298,8 +307,8 @@ class NodeView:
 
     def must_stop_for_lease(self, unit: UnitName) -> bool:
         """Whether the expiring lease stops the unit: others may take it over, or its annotation says so."""
-        if self.must_yield or not self.is_cut_off:
-            return self.must_yield
+        if self.lease_state is not LeaseState.EXPIRING:
+            return self.lease_state is LeaseState.EXPIRING_MUST_STOP
         spec = self.spec(unit)
         return spec is not None and spec.stops_without_quorum
 

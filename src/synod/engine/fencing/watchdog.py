@@ -1,24 +1,39 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The guard of exclusive units on this node: lease, fuse, and the way back after a fencing.
+"""Self-fencing: arms the watchdog, and decides whether exclusive units may run (docs/safety.md, section 3).
 
-Law 1: no gate of an exclusive unit opens before a fuse burns that ends with the lease, unless the log says
-       that this node has none.
-Law 2: the fuse is put out only when no exclusive unit can be running here.
-Law 3: a node that is to be reset keeps its fuse, and gives up its lease.
-Law 4: a node that was fenced comes back as a new incarnation, when it has seen that nothing of the old one
-       runs.
+The watchdog is a service with WatchdogSec= and FailureAction=reboot-immediate. The agent pings it after each
+lease renewal, and PID 1 resets the machine before the lease expires if the pings stop. That needs no help
+from the agent, which may be dead, hung or partitioned. A node *announces* its watchdog in the log. From then
+on the other nodes accept the expiry of its lease as proof that it runs no exclusive unit.
 
-The fuse is a service of PID 1 that resets the machine when it is not fed (units/synod-fuse.service). It
-needs no agent to fire; an agent that is dead, hung or cut off is enough. A fuse that was lit just now burns
-for its whole length, whatever the age of the lease: so the lease is asked for once more before it counts.
+A watchdog that has just been armed runs for its full timeout, however old the lease is, so it could fire
+after the lease has expired. It *covers* the lease only after a renewal that was requested since the arming.
+
+Invariants:
+
+1. The gate of an exclusive unit opens only while the lease is fresh and the watchdog covers it. The watchdog
+   is not required if another node has a fence device for this node and no watchdog is announced.
+2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
+   recorded that this node is leaving or unmanaged.
+3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
+4. A fenced node returns as a new incarnation, and only after it has observed that no exclusive unit of the
+   old incarnation is running.
+
+This module drives three state machines, which docs/state-machines.md draws: LeaseState (what units may do),
+WatchdogState (the service) and WatchdogJob (this agent's job for the service). The last two are separate
+because PID 1 reports a unit's state and a job's result independently, and because an earlier agent or an
+administrator may also start or stop the service.
 """
 
 from collections.abc import Iterator
+from enum import Enum, auto
 from typing import Final, Protocol
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_ERROR, MessageId
+from synod.base.transitions import Transitions
 from synod.base.usec import Usec
+from synod.engine.context.lease_state import LEASE_TRANSITIONS, LeaseInput, LeaseState
 from synod.engine.context.view import NodeView
 from synod.engine.fencing.lease import Lease
 from synod.engine.protocol.effects import PingWatchdog, RemoveLease, WriteIncarnation, WriteLease
@@ -26,163 +41,267 @@ from synod.engine.protocol.events import JobDone
 from synod.model.commands import NodeState
 
 WATCHDOG: Final = UnitName("synod-fuse.service")
-BOUND: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
-"""Who has said that it goes, or that its agent does, is taken over from by nobody: no lease, no fuse."""
+LEASED_STATES: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
+"""The states in which a node needs a lease. In the others, the expiry of its lease permits no takeover."""
 
 
-class Holder(Protocol):
-    """Whoever opens gates."""
+class WatchdogState(Enum):
+    """The protection that the watchdog service gives."""
+
+    DISARMED = auto()
+    """The service is not active or is about to be stopped, or this agent has not checked it yet."""
+    ARMED = auto()
+    """The service is active, but may fire later than the lease expires."""
+    COVERS_LEASE = auto()
+    """The service is active, and fires before the lease expires."""
+
+
+class WatchdogInput(Enum):
+    """An observation that changes the WatchdogState."""
+
+    SERVICE_RUNNING = auto()
+    SERVICE_NOT_RUNNING = auto()
+    RENEWED_SINCE_ARMED = auto()
+
+
+WATCHDOG_TRANSITIONS: Final = Transitions({
+    WatchdogState.DISARMED: {WatchdogInput.SERVICE_RUNNING: WatchdogState.ARMED},
+    WatchdogState.ARMED: {
+        WatchdogInput.RENEWED_SINCE_ARMED: WatchdogState.COVERS_LEASE,
+        WatchdogInput.SERVICE_NOT_RUNNING: WatchdogState.DISARMED,
+    },
+    WatchdogState.COVERS_LEASE: {WatchdogInput.SERVICE_NOT_RUNNING: WatchdogState.DISARMED},
+})  # fmt: skip
+
+
+class WatchdogJob(Enum):
+    """This agent's job for the watchdog service. There is at most one at a time."""
+
+    IDLE = auto()
+    ARMING = auto()
+    """A start job is unfinished."""
+    ARM_FAILED = auto()
+    """The start job left the service inactive. Do not retry before the next lease renewal."""
+    DISARMING = auto()
+    """A stop job is unfinished."""
+
+
+class JobInput(Enum):
+    """An action or a result that changes the WatchdogJob."""
+
+    ARM = auto()
+    DISARM = auto()
+    JOB_DONE = auto()
+    START_FAILED = auto()
+    LEASE_RENEWED = auto()
+
+
+JOB_TRANSITIONS: Final = Transitions({
+    WatchdogJob.IDLE: {JobInput.ARM: WatchdogJob.ARMING, JobInput.DISARM: WatchdogJob.DISARMING},
+    WatchdogJob.ARMING: {JobInput.JOB_DONE: WatchdogJob.IDLE, JobInput.START_FAILED: WatchdogJob.ARM_FAILED},
+    WatchdogJob.ARM_FAILED: {
+        JobInput.LEASE_RENEWED: WatchdogJob.IDLE,
+        JobInput.DISARM: WatchdogJob.DISARMING,  # the service became active after all
+    },
+    WatchdogJob.DISARMING: {JobInput.JOB_DONE: WatchdogJob.IDLE},
+})  # fmt: skip
+
+
+class ExclusiveUnits(Protocol):
+    """The controller of this node's exclusive units."""
 
     def granted(self) -> Iterator[UnitName]:
-        """Name the units whose gates may have to open at any moment: they ask for the fuse."""
+        """Yield the units whose gates may have to open at any moment, and which so need the watchdog."""
 
     @property
     def is_holding(self) -> bool:
         """Whether an exclusive unit may be running here."""
 
     def close_all(self) -> bool:
-        """Close every gate; return whether one was open lately."""
+        """Close every gate; return whether any gate was open recently."""
 
 
 class WatchdogControl:
-    """Keeps ``view.may_open`` and ``view.must_yield`` true to lease and fuse."""
+    """Owns the watchdog service, the lease file in /run, ``view.lease_state`` and ``view.is_protected``."""
 
-    def __init__(self, view: NodeView, lease: Lease, holder: Holder) -> None:
+    def __init__(self, view: NodeView, lease: Lease, units: ExclusiveUnits) -> None:
         self._view = view
         self._lease = lease
-        self._holder = holder
-        self._job = ""
-        """The type of this node's unfinished job for the watchdog service; empty if there is none."""
-        self._lit_at: Usec | None = None
-        self._is_damp = False
-        """Whether the fuse was started in vain since the last renewal: at once it would only fail again."""
-        self._was_fresh = False
-        self._has_file: bool | None = None
+        self._units = units
+        self._state = WatchdogState.DISARMED
+        self._job = WatchdogJob.IDLE
+        self._armed_at = Usec(0)
+        """When the state last became ARMED."""
+        self._has_lease_file: bool | None = None
+        """None until the first reconcile(): an earlier agent may have left the file behind."""
+        self.may_fire = False
+        """Whether the service was active or being started at the last reconcile().
+
+        This errs in the other direction than WatchdogState: it stays true until a stop has completed.
+        """
+
+    def reconcile(self) -> None:
+        """Update the watchdog, the lease file and the lease state. Called in every round of a step."""
+        view = self._view
+        if not view.is_member:
+            return
+        self._lease.begin()
+        is_fresh, is_holding = self._lease.is_fresh, self._units.is_holding
+        if self._has_lease_file and not is_fresh:
+            self._report_lease_lost()
+        # Until the units are read, an exclusive unit may be running without this agent knowing of it.
+        if view.are_units_read or not self._needs_lease:
+            self._reconcile_watchdog(is_holding=is_holding)
+        # The file is a start condition of every exclusive unit, so its removal also blocks Restart=.
+        if is_fresh != self._has_lease_file:
+            self._has_lease_file = is_fresh
+            view.outbox.put(WriteLease() if is_fresh else RemoveLease())
+        self.refresh()
+        if view.is_self_fencing and self._is_announced and self._covers_lease:
+            self._lease.forgo()  # invariant 3
+        self.may_fire = self._job is WatchdogJob.ARMING or view.observed(WATCHDOG).active == "active"
+        view.set_protected(is_protected=view.are_units_read and (self._covers_lease or not is_holding))
+
+    def renewed(self) -> None:
+        """Ping the watchdog. Call this after each renewal of the lease."""
+        if self._job is WatchdogJob.ARM_FAILED:
+            self._job = JOB_TRANSITIONS.next(self._job, JobInput.LEASE_RENEWED)
+        if self._is_running:
+            self._view.outbox.put(PingWatchdog(until=self._lease.fed_until))
+        self._check_coverage()
+
+    def _report_lease_lost(self) -> None:
+        text = "The lease could not be renewed: exclusive units stop here before others may take them."
+        if not self._is_announced:
+            text = "The lease could not be renewed: exclusive units run on, and none is started."
+        self._view.outbox.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
+
+    # Conditions
 
     @property
-    def _is_burning(self) -> bool:
-        """Whether the fuse burns, and nobody is about to put it out."""
-        watchdog = self._view.observed(WATCHDOG)
-        is_going_out = watchdog.job in ("stop", "restart") or self._job == "stop"
-        return watchdog.active == "active" and not is_going_out
+    def _needs_lease(self) -> bool:
+        row = self._view.state.nodes.get(self._view.me)
+        return row is not None and row.state in LEASED_STATES
 
     @property
-    def _is_covered(self) -> bool:
-        """Whether the fuse ends with the lease: it burnt when the lease was asked for."""
-        return self._lit_at is not None and self._lease.was_asked_for(self._lit_at)
-
-    @property
-    def _has_watchdog(self) -> bool:
+    def _is_announced(self) -> bool:
+        """Whether the log says that this node has a watchdog."""
         row = self._view.state.nodes.get(self._view.me)
         return row is not None and row.has_watchdog
 
     @property
     def _needs_watchdog(self) -> bool:
-        """Whether the others count on a fuse here, or would have nothing else to count on."""
+        """Whether the other nodes rely on the watchdog, are about to, or have no fence device instead."""
         view = self._view
-        return self._has_watchdog or view.is_announcing_watchdog or not view.is_fenceable
+        return self._is_announced or view.is_announcing_watchdog or not view.is_fenceable
 
-    def renewed(self) -> None:
-        """Feed the fuse: the lease was renewed just now."""
-        self._is_damp = False
-        if self._is_burning:
-            self._view.outbox.put(PingWatchdog(until=self._lease.fed_until))
+    @property
+    def _is_running(self) -> bool:
+        """Whether the service is active, and no job is about to stop it."""
+        service = self._view.observed(WATCHDOG)
+        is_stopping = service.job in ("stop", "restart") or self._job is WatchdogJob.DISARMING
+        return service.active == "active" and not is_stopping
 
-    def reconcile(self) -> None:
-        """Bring permission and fuse in line with the lease and with what is wanted."""
-        view = self._view
-        if not view.is_member:
-            return
-        self._lease.begin()
-        self._tell()
-        is_holding = self._holder.is_holding
-        if view.are_units_read or view.state.nodes[view.me].state not in BOUND:
-            self._reconcile_watchdog(is_holding=is_holding)
-        if self._lease.is_fresh != self._has_file:
-            self._has_file = self._lease.is_fresh
-            view.outbox.put(WriteLease() if self._has_file else RemoveLease())
-        self.refresh()
-        if view.is_self_fencing and self._has_watchdog and self._is_covered:
-            self._lease.forgo()
-        is_being_lit = self._job == "start"
-        view.set_watchdog(
-            is_armed=is_being_lit or view.observed(WATCHDOG).active == "active",
-            is_protected=view.are_units_read and (self._is_covered or not is_holding),
-        )
+    @property
+    def _covers_lease(self) -> bool:
+        return self._state is WatchdogState.COVERS_LEASE
+
+    # The lease state (invariant 1)
 
     def refresh(self) -> None:
-        """Say what is permitted at this moment, before anybody acts on it: time and log have gone on."""
+        """Update ``view.lease_state`` from the clock and the log. Call this before acting on any unit."""
         view = self._view
-        row = view.state.nodes.get(view.me)
-        is_bound = row is not None and row.state in BOUND
-        could_open, was_cut_off, had_to_yield = view.may_open, view.is_cut_off, view.must_yield
-        is_cut_off = is_bound and self._lease.is_running_out
-        view.set_lease(
-            may_open=is_bound and self._lease.is_fresh and (self._is_covered or not self._needs_watchdog),
-            is_cut_off=is_cut_off,
-            must_yield=is_cut_off and self._has_watchdog,
-        )
-        if was_cut_off != is_cut_off:
+        before = state = view.lease_state
+        while (cause := self._lease_input(state)) is not None:
+            state = LEASE_TRANSITIONS.next(state, cause)
+        if state is before:
+            return
+        was_expiring = view.is_lease_expiring
+        view.set_lease_state(state)
+        if was_expiring != view.is_lease_expiring:
             view.outbox.enqueue([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
-        if had_to_yield != view.must_yield:
+        if LeaseState.EXPIRING_MUST_STOP in (before, state):
             view.outbox.enqueue([*view.specs, *view.state.rows])
-        elif could_open != view.may_open:  # a node's first start waits for this, and so may a failover
-            view.outbox.enqueue(self._holder.granted())
+        elif LeaseState.VALID in (before, state):  # the first start and a failover may wait for this
+            view.outbox.enqueue(self._units.granted())
+
+    def _lease_input(self, state: LeaseState) -> LeaseInput | None:
+        """Return the input that leads out of ``state`` now, or None if the state is still correct."""
+        lease, needs_lease = self._lease, self._needs_lease
+        if state is LeaseState.VALID or state is LeaseState.NONE:
+            if needs_lease and lease.is_fresh and (self._covers_lease or not self._needs_watchdog):
+                return LeaseInput.USABLE if state is LeaseState.NONE else None
+            if needs_lease and lease.is_running_out:
+                return LeaseInput.STOP_AGE_REACHED
+            return LeaseInput.UNUSABLE if state is LeaseState.VALID else None
+        if not needs_lease or not lease.is_running_out:
+            return LeaseInput.EXTENDED if needs_lease else LeaseInput.NOT_REQUIRED
+        if state is LeaseState.EXPIRING:
+            return LeaseInput.WATCHDOG_ANNOUNCED if self._is_announced else None
+        return None if self._is_announced else LeaseInput.WATCHDOG_WITHDRAWN
+
+    # The watchdog service (invariant 2)
 
     def _reconcile_watchdog(self, *, is_holding: bool) -> None:
-        view = self._view
-        is_bound = view.state.nodes[view.me].state in BOUND
-        is_wanted = (
-            is_holding or view.is_self_fencing or (self._lease.is_fresh and any(self._holder.granted()))
-        )
-        is_needed = is_bound and self._needs_watchdog and is_wanted
-        if is_needed and not self._is_burning and self._lease.is_fresh and not self._is_damp:
-            self._run("start")
-        elif self._is_burning and not is_needed and view.is_registered:
-            # Before, the log is a replay: it may not know yet of a promise, nor of units that run here under
-            # a grant and are not annotated any more.
-            self._run("stop")
-        if not self._is_burning:
-            self._lit_at = None
-        elif self._lit_at is None:
-            self._lit_at = view.now
-            self._lease.hurry()
+        view, is_fresh = self._view, self._lease.is_fresh
+        has_purpose = is_holding or view.is_self_fencing or (is_fresh and any(self._units.granted()))
+        is_needed = has_purpose and self._needs_lease and self._needs_watchdog
+        is_running = self._is_running
+        if is_needed and not is_running and is_fresh and self._job is WatchdogJob.IDLE:
+            self._request_job("start", JobInput.ARM)
+        elif is_running and not is_needed and view.is_registered and self._job is not WatchdogJob.ARMING:
+            # Until the agent is registered it replays the log. It may not have seen the announcement yet,
+            # nor the grant of a unit that runs here and has lost its annotation.
+            self._request_job("stop", JobInput.DISARM)
+        self._observe_service()
 
-    def _run(self, verb: str) -> None:
-        # While PID 1 cannot be asked there will be news of the fuse as soon as it can.
-        if not self._job and not self._view.observed(WATCHDOG).is_unclear:
-            self._job = verb
+    def _request_job(self, verb: str, cause: JobInput) -> None:
+        # While PID 1 does not answer, wait: the service is observed again as soon as it does.
+        if not self._view.observed(WATCHDOG).is_unclear:
+            self._job = JOB_TRANSITIONS.next(self._job, cause)
             self._view.jobs.run(verb, WATCHDOG, self._job_done)
 
     def _job_done(self, _: JobDone) -> None:
-        was_start, self._job = self._job == "start", ""
-        self._is_damp = was_start and not self._is_burning
+        has_failed = self._job is WatchdogJob.ARMING and not self._is_running
+        cause = JobInput.START_FAILED if has_failed else JobInput.JOB_DONE
+        self._job = JOB_TRANSITIONS.next(self._job, cause)
 
-    def _tell(self) -> None:
-        if self._was_fresh and not self._lease.is_fresh:
-            text = "The lease could not be renewed: exclusive units stop here before others may take them."
-            if not self._has_watchdog:
-                text = "The lease could not be renewed: exclusive units run on, and none is started."
-            self._view.outbox.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
-        self._was_fresh = self._lease.is_fresh
+    def _observe_service(self) -> None:
+        if self._state is not WatchdogState.DISARMED:
+            if not self._is_running:
+                self._state = WATCHDOG_TRANSITIONS.next(self._state, WatchdogInput.SERVICE_NOT_RUNNING)
+        elif self._is_running:
+            self._state = WATCHDOG_TRANSITIONS.next(self._state, WatchdogInput.SERVICE_RUNNING)
+            self._armed_at = self._view.now
+            self._lease.hurry()  # gates stay closed until the next renewal
+        self._check_coverage()
+
+    def _check_coverage(self) -> None:
+        if self._state is WatchdogState.ARMED and self._lease.was_asked_for(self._armed_at):
+            self._state = WATCHDOG_TRANSITIONS.next(self._state, WatchdogInput.RENEWED_SINCE_ARMED)
+
+    # After fencing (invariant 4)
 
     def come_back(self) -> bool:
-        """Become a new incarnation if the old one was fenced and is gone; return whether that happened."""
+        """If this incarnation was fenced, stop its exclusive units and then begin a new incarnation.
+
+        Returns whether a new incarnation has begun. The caller must then register it in the log.
+        """
         view = self._view
         row = view.state.nodes.get(view.me)
         if row is None or row.state is not NodeState.FENCED or row.boot != view.boot:
             return False
-        if self._holder.close_all() or not view.are_units_read:
+        if self._units.close_all() or not view.are_units_read:
             return False
-        left = [unit for unit in view.specs if view.is_exclusive(unit) and not view.observed(unit).is_still]
-        for unit in left:
+        live = [unit for unit in view.specs if view.is_exclusive(unit) and not view.observed(unit).is_still]
+        for unit in live:
             seen = view.observed(unit)
             is_stopping = (
                 seen.job == "stop" or seen.active == "deactivating" or view.jobs.is_being_stopped(unit)
             )
             if not seen.is_down and not seen.is_unclear and not is_stopping and unit not in view.stop_failed:
                 view.jobs.stop(unit)
-        if left or view.is_watchdog_armed:
+        if live or self.may_fire:
             return False
         stem, _, count = view.boot.partition("+")
         view.set_incarnation(f"{stem}+{int(count or 0) + 1}")

@@ -122,7 +122,7 @@ class ExclusiveController:
         run = self._run(unit, grant.epoch)
         if run.is_released or unit not in view.observed_units:
             return
-        if view.must_yield:
+        if view.must_stop_exclusive:
             self._stop(unit, run, view.observed(unit))
         if view.observed(unit).is_gone and run.job is None:
             self._release(unit, run, StopReason.STOPPED, "not annotated here any more")

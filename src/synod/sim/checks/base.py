@@ -137,7 +137,7 @@ class OrderChecker(Checker):
         if machine.agent is not None and not machine.agent.node.log_core.quorate:
             self._alone[machine.name] = self._clock.now
         view = machine.agent.node.view if machine.agent is not None else None
-        if view is not None and view.is_cut_off and any(map(view.must_stop_for_lease, machine.specs)):
+        if view is not None and view.is_lease_expiring and any(map(view.must_stop_for_lease, machine.specs)):
             for other in self._machines:
                 if other != machine.name and other not in view.connected:
                     self._apart[machine.name, other] = self._clock.now

@@ -57,7 +57,8 @@ class SequenceChecker(Checker):
             return
         view = agent.node.view
         is_same = peace is not None and peace.agent is agent and peace.peers == view.connected.keys()
-        if peace and is_same and view.is_current and not view.is_cut_off and now <= peace.until + STILL_USEC:
+        is_active = view.is_current and not view.is_lease_expiring
+        if peace and is_same and is_active and now <= peace.until + STILL_USEC:
             peace.until = now
         else:
             self._peace[machine.name] = _Peace(agent, frozenset(view.connected), now, now)
