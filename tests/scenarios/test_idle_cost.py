@@ -62,7 +62,7 @@ def test_the_leader_looks_at_all_nodes_no_more_often_when_there_are_more(nodes: 
     with cProfile.Profile() as calls:
         world.run(SECONDS * SEC)
     (count,) = [
-        one.callcount for one in calls.getstats() if one.code is FailureDetector._start_check.__code__
+        one.callcount for one in calls.getstats() if one.code is FailureDetector._check_online.__code__
     ]
     assert count / (len(nodes) - 1) / SECONDS == pytest.approx(4, abs=0.5), "twice for each renewal"
 
@@ -144,8 +144,8 @@ def test_a_request_waits_for_the_leaders_own_and_no_longer(own: NodeState, *, ca
         view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
     lease = Lease(view, LeaseTiming(), asked.append)
     lease.begin()
-    lease.lead("a", is_leading=True, confirmed_at=view.now)
-    lease.hear_request("b", LeaseRequest(nonce=1, can_wait=can_wait))
+    lease.leader_changed("a", is_leading=True, confirmed_at=view.now)
+    lease.receive_request("b", LeaseRequest(nonce=1, can_wait=can_wait))
     assert len(asked) == (not can_wait)
     lease.tick()
     assert len(asked) == 1

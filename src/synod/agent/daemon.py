@@ -90,7 +90,7 @@ class Daemon:
             journal,
             self.feed,
             settings.of_units,
-            Reloads(journal, lambda: self.member.node.lease.fused if self.member is not None else None),
+            Reloads(journal, lambda: self.member.node.lease.reset_age if self.member is not None else None),
         )
         self.member: RunningMember | None = None
         self.degraded_mode: DegradedMode | None = None

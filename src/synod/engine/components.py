@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The parts of a node, made once and introduced to each other: none knows one that is made after it."""
+"""Creates the components of a node and connects them. A constructor receives only earlier components."""
 
 from typing import Final, Protocol
 
@@ -45,18 +45,18 @@ from synod.model.saved_state import SavedState
 
 
 class Ticking(Protocol):
-    """A part that wants to be looked at some time."""
+    """A component with a timer."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When."""
+        """When tick() must be called; None if no timer is running."""
 
     def tick(self) -> None:
-        """Do what is due."""
+        """Handle the timers that have expired."""
 
 
 class Components:
-    """One node's parts; see ARCHITECTURE.md for what each of them is about."""
+    """The components of one node. ARCHITECTURE.md describes them."""
 
     def __init__(
         self,
@@ -115,9 +115,8 @@ class Components:
         self.request_router: Final = self._request_router(view, log_core)
         self.ticking: Final[tuple[Ticking, ...]] = (
             self.proposals, self.barriers, self.mirrors, self.rechecks, self.start_requests,
-            self.stop_requests,
-            self.remote_jobs, self.departure, self.reporter, self.stop_failures, self.lease,
-            self.pending_starts,
+            self.stop_requests, self.remote_jobs, self.departure, self.reporter, self.stop_failures,
+            self.lease, self.pending_starts,
         )  # fmt: skip
 
     def _controllers(
@@ -152,15 +151,15 @@ class Components:
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first of them wants to be looked at."""
+        """The earliest deadline of any component."""
         first = self.leader_tasks.deadline
-        for part in self.ticking:
-            if (due := part.deadline) is not None:
-                first = sooner(first, due)
+        for component in self.ticking:
+            if (deadline := component.deadline) is not None:
+                first = sooner(first, deadline)
         return sooner(first, sooner(self.failure_detector.deadline, self.tiebreak.deadline))
 
     def tick(self, now: Usec) -> None:
-        """Let those do their work whose time has come."""
-        for part in self.ticking:
-            if (due := part.deadline) is not None and due <= now:
-                part.tick()
+        """Run the timers of each component whose deadline has passed."""
+        for component in self.ticking:
+            if (deadline := component.deadline) is not None and deadline <= now:
+                component.tick()

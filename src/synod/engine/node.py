@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The node: one pure state machine that the agent and the simulator drive alike.
+"""The node: one state machine without I/O, which both the agent and the simulator drive.
 
-Law 1: what happens to a unit follows from the applied log and from what its agents say of its readiness,
-       nothing else; every step ends with looking at what that step touched.
-Law 2: the node does not know which engine orders its log. It proposes, and consumes one ordered stream.
-Law 3: until this agent's registration is applied, the stream is a replay and nothing is done from it.
+Invariants:
 
-One step: digest the event; then, until nothing is left, feed the log, apply what it committed, bring the
-touched units in line, answer who waits, plan when leading. A heartbeat ends with the log: no part looks.
+1. Actions on a unit depend only on the applied log and on the readiness that agents report. Every step ends
+   by reconciling the units that it affected.
+2. The node does not know which backend orders its log. It proposes commands and consumes one ordered stream.
+3. Until this agent's registration is applied, that stream is a replay, and the node does not act on it.
+
+A step handles one event. Then it repeats rounds until no work is left: drive the log and apply its commits,
+reconcile the queued units, reply to waiting clients and, on the leader, plan. A heartbeat involves only the
+log.
 """
 
 from collections.abc import Mapping
@@ -48,11 +51,11 @@ from synod.model.state import ClusterState
 from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
-"""Rounds of one step; each does work that an event put there, so reaching it is a defect of ours."""
+"""The most rounds in one step. Each round does work that the event caused, so reaching this is a defect."""
 
 
 class Node:
-    """A whole member of a cluster, or one that is about to become a member."""
+    """A member of a cluster, or a node that is about to become a member."""
 
     def __init__(
         self,
@@ -98,8 +101,8 @@ class Node:
             lease=lease or LeaseTiming(),
         )
         self._peer_router = PeerRouter(self.view, self._components, self._log)
-        self._due: Usec | None = Usec(0)
-        """The deadline of the parts, as their last look has left it."""
+        self._components_deadline: Usec | None = Usec(0)
+        """The earliest deadline of the components, as of the last step that reconciled them."""
 
     @property
     def readiness(self) -> Readiness:
@@ -108,27 +111,27 @@ class Node:
 
     @property
     def start_check(self) -> StartCheck:
-        """Why units run, wait, or never will."""
+        """Why each unit may start, has to wait, or cannot start."""
         return self._components.start_check
 
     @property
     def lease(self) -> Lease:
-        """Until when nobody may take over from this node."""
+        """This node's lease."""
         return self._components.lease
 
     @property
     def suspicions(self) -> Suspicions:
-        """What gossip thinks of the peers."""
+        """The results of gossip about the peers."""
         return self._components.suspicions
 
     @property
     def state(self) -> ClusterState:
-        """What this node knows of the cluster."""
+        """This node's copy of the replicated state."""
         return self.view.state
 
     @property
     def charges(self) -> tuple[UnitName, ...]:
-        """List the units to be watched to their end, also when their annotation is gone from this node."""
+        """The units that must be watched until they stop, even if their local annotation is removed."""
         me, exported = self.view.me, self._components.readiness.exported
         return tuple(
             unit for unit, row in self.state.rows.items()
@@ -138,38 +141,38 @@ class Node:
     @property
     def deadline(self) -> Usec | None:
         """Earliest time at which step() wants a Tick."""
-        return sooner(self.log_core.deadline, self._due)
+        return sooner(self.log_core.deadline, self._components_deadline)
 
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
-        """Digest one event and return what is to be done, in this order."""
+        """Handle one event, and return the effects in the order in which they must be executed."""
         self.view.set_time(now)
         self._components.proposals.set_time(now)
-        is_early = self._due is None or now < self._due
-        self._digest(event)
+        is_early = self._components_deadline is None or now < self._components_deadline
+        self._handle(event)
         if is_early and events.is_for_the_log(event) and not self._log.drive(self):
             return self.view.outbox.take()
         for _ in range(ROUNDS_MAX):
             if not self._advance():
-                self._due = self._components.deadline
+                self._components_deadline = self._components.deadline
                 return self.view.outbox.take()
         raise AssertionError("the node does not come to rest")
 
     # Events
 
-    def _digest(self, event: events.Event) -> None:
+    def _handle(self, event: events.Event) -> None:
         match event:
             case events.Tick():
                 self._tick()
             case events.Received(peer=peer, message=message):
-                self._peer_router.hear(peer, message)
+                self._peer_router.receive(peer, message)
             case events.PeerConnected(peer=peer):
                 self._peer_router.connected(peer)
             case events.PeerLost(peer=peer, is_silent=is_silent):
                 self._peer_router.lost(peer, is_silent=is_silent)
             case events.Persisted() | events.SnapshotPersisted() | events.PersistFailed() | Answered():
-                self._digest_storage(event)
+                self._handle_storage(event)
             case events.UnitObserved() | events.UnitRefreshed() | events.JobDone() | events.SpecsLoaded():
-                self._digest_units(event)
+                self._handle_units(event)
             case events.GateQueued(unit=unit):
                 self._components.prefetch.gate_queued(unit)
             case events.JobDropped(unit=unit, is_late=is_late):
@@ -186,9 +189,9 @@ class Node:
             ):
                 self._components.suspicions.take(event)
             case _:
-                self._digest_local(event)
+                self._handle_local(event)
 
-    def _digest_storage(
+    def _handle_storage(
         self, event: events.Persisted | events.SnapshotPersisted | events.PersistFailed | Answered
     ) -> None:
         match event:
@@ -204,18 +207,18 @@ class Node:
             case _:
                 assert_never(event)
 
-    def _digest_units(
+    def _handle_units(
         self, event: events.UnitObserved | events.UnitRefreshed | events.JobDone | events.SpecsLoaded
     ) -> None:
         components = self._components
         match event:
             case events.UnitObserved(unit=unit):
-                self._see(unit)
+                self._observe(unit)
             case events.UnitRefreshed(refresh_id=refresh_id, unit=unit):
-                self._see(unit)
+                self._observe(unit)
                 self.view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit):
-                self._see(unit)
+                self._observe(unit)
                 # These two components watch all jobs, and ask the tracker before it forgets the job.
                 components.stop_failures.job_done(job, result, unit)
                 if self.view.jobs.is_automatic_start(job):
@@ -226,14 +229,14 @@ class Node:
                 gone = [unit for unit in self.view.specs if unit not in now]
                 self.view.set_specs(now)
                 for seen in units:
-                    self._see(seen)
+                    self._observe(seen)
                 self.view.set_units_read()
                 components.mirrors.reread()
                 self.view.outbox.enqueue([*gone, *now, *self.state.rows])
             case _:
                 assert_never(event)
 
-    def _digest_local(
+    def _handle_local(
         self,
         event: events.DevicesLoaded
         | events.Forged
@@ -267,20 +270,20 @@ class Node:
         now, deadline = self.view.now, self.log_core.deadline
         if deadline is not None and deadline <= now:
             self._log.post(log_events.Tick())
-        if self._due is not None and self._due <= now:
+        if self._components_deadline is not None and self._components_deadline <= now:
             self._components.tick(now)
             self._components.leader_tasks.tick(self.log_core.voters, self.log_core.learners, self._log.lag)
         if self.view.is_witness:
-            self._log.give_way()
+            self._log.hand_over_from_witness()
 
-    def _see(self, unit: LocalUnit) -> None:
+    def _observe(self, unit: LocalUnit) -> None:
         was_stopping = self.view.observed(unit.unit).job == "stop"
         self.view.set_observed(unit)
         is_over = self.view.jobs.unmark_if_stopped(unit) and was_stopping and unit.is_up
         # While its hold still waits, the job has not failed: it was cancelled.
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
-            # Only an agent that is gone can have asked for that: nobody else hears how the job ended.
-            self._components.stop_failures.resists(unit.unit)
+            # An earlier agent requested this stop job, so this agent gets no result for it.
+            self._components.stop_failures.survived_stop(unit.unit)
             self._components.per_node.resists(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
         self.view.outbox.enqueue([subject_of(unit.unit)])
@@ -289,7 +292,7 @@ class Node:
     # One round
 
     def _advance(self) -> bool:
-        """Do what is due; return whether there was anything."""
+        """Run one round; return whether another round is needed."""
         if not self._log.is_idle:
             self._log.drive(self)
             return True
@@ -302,7 +305,7 @@ class Node:
         components.stop_requests.reconcile()
         components.departure.reconcile()
         components.watchdog.reconcile()
-        if components.watchdog.come_back():
+        if components.watchdog.recover_from_fencing():
             components.reporter.register_again()
             self._peer_router.greet_anew()
         components.reporter.reconcile()
@@ -332,9 +335,8 @@ class Node:
         components.pending_starts.reconcile(around)
         if self.view.is_current:
             for unit in touched:
-                components.exit_reporter.reconcile(
-                    unit
-                )  # while the keeper has the grant under which it has run
+                # This comes first, while the controller still has the grant under which the unit ran.
+                components.exit_reporter.reconcile(unit)
             for unit in around:
                 components.controllers.reconcile(unit)
                 components.rechecks.reconcile(unit)
@@ -345,14 +347,14 @@ class Node:
                 if components.per_node.has_seen_to(unit):
                     components.reporter.stays_down(unit)
 
-    # What the log says
+    # Effects of the log
 
     def applied(self, entry: Committed) -> None:
-        """Apply one entry and note what it touched."""
+        """Apply one entry, and queue the units that it changed."""
         components = self._components
         self._compaction.committed(entry)
         if entry.duplicate:
-            # Who still waits for it did not see its effect: that is in a snapshot.
+            # If the proposer still waits, the first copy was in a snapshot, so its result is unknown.
             components.proposals.settle(entry.req, None)
             return
         self.view.set_has_log()
@@ -360,9 +362,8 @@ class Node:
         command = decode_command(entry.payload)
         change = self.state.apply(command, entry.index)
         self._compaction.applied(command, change)
-        if not isinstance(
-            command, SetDesired | Plan | Observe | Release | NoOp
-        ):  # those of every start and stop
+        # Skip the comparison for the frequent entries, which every start and stop produces.
+        if not isinstance(command, SetDesired | Plan | Observe | Release | NoOp):
             components.reporter.compare_again()
         self.view.outbox.enqueue(change.units)
         for unit in change.units:
@@ -385,10 +386,10 @@ class Node:
             components.peers.reconcile()
 
     def installed(self, snapshot: Install) -> None:
-        """Go on from the state of a snapshot, as an agent that has just been started does.
+        """Continue from the state of a snapshot, as a new agent would.
 
-        It is one of the past: nothing is done from it before this agent is registered anew. Who is going has
-        nothing to start any more, and goes on stopping what it has.
+        The snapshot may be out of date, so the node does not act on it until this agent has registered
+        again. A departing node does not register: it starts nothing, and continues to stop its units.
         """
         view, components = self.view, self._components
         view.outbox.enqueue(view.state.rows)
@@ -407,7 +408,7 @@ class Node:
             self._close(snapshot.index, snapshot.term)
 
     def _close(self, index: Index, term: Term) -> None:
-        """Hand over what the next log begins with."""
+        """Emit the state and the voters with which the next log begins."""
         self.leader_changed(None, is_leading=False, confirmed_at=Usec(0))
         state, voters = self.state, tuple(self._components.leader_tasks.desired_voters(()))
         image = encode_state(replace(state, successor=""))
@@ -415,15 +416,15 @@ class Node:
         self.view.outbox.put(closed)
 
     def log_failed(self, text: str) -> None:
-        """Say so, and let this node's exclusive units end in time: it cannot learn what is decided."""
+        """Report the failure and stop renewing the lease, because this node can no longer follow the log."""
         self.trouble = text
         self.view.outbox.report(MessageId.STORAGE_FAILED, PRIORITY_ERROR, text)
-        self._components.lease.forgo()
+        self._components.lease.abandon()
 
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
-        """Take office or leave it, and ask whoever leads now.
+        """Start or stop the leader's tasks, and send pending requests to the new leader.
 
-        Nobody leads in a log that has ended: who does in the next one counts leases from its beginning.
+        A closed log has no leader. The leader of the next log counts leases from the beginning of that log.
         """
         if self.state.successor:
             leader, is_leading = None, False
@@ -432,13 +433,13 @@ class Node:
         if is_leading and not was_leading:
             components.leader_tasks.became_leader()
             components.drift.became_leader()
-        components.lease.lead(leader, is_leading=is_leading, confirmed_at=confirmed_at)
+        components.lease.leader_changed(leader, is_leading=is_leading, confirmed_at=confirmed_at)
         if not is_leading:
             components.failure_detector.step_down()
         if leader is not None:
             components.proposals.hurry()
 
     def confirmed(self, token: int, *, is_leading: bool) -> None:
-        """Answer those whose leases hang on this node's leading."""
+        """Reply to the lease requests that waited for this confirmation of the leadership."""
         for nonce in self._components.lease.confirmed(token, is_leading=is_leading):
             self._peer_router.renewed(LeaseReply(nonce=nonce))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The switchboard: each message of a peer to the part that it is for, and what new peers are told first."""
+"""Routes each message from a peer to its component, and announces this node's units on every new route."""
 
 from typing import assert_never
 
@@ -31,28 +31,28 @@ from synod.log.protocol.messages import Message
 
 
 class PeerRouter:
-    """What comes over streams, and what their coming and going means."""
+    """Handles the messages on streams, and the beginning and end of streams."""
 
     def __init__(self, view: NodeView, components: Components, log: LogAdapter) -> None:
         self._view = view
         self._components = components
         self._log = log
         self._greeted: dict[tuple[NodeName, NodeName], None] = {}
-        """Ways by which this node has spoken (NodeView.routes)."""
+        """The routes (NodeView.routes) on which this node has announced its units."""
 
     def connected(self, peer: NodeName) -> None:
         """Note a new stream."""
         self._forget_greetings(peer)
         self._components.peers.connected(peer)
-        self._components.failure_detector.heard(peer)
+        self._components.failure_detector.connected(peer)
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
         """Note that a stream is gone."""
         self._forget_greetings(peer)
         self._components.peers.disconnected(peer)
-        self._components.failure_detector.lost(peer, is_silent=is_silent)
-        for helper in self._components.failure_detector.connected_peers(peer):
-            self._components.peers.add_detour(peer, helper)
+        self._components.failure_detector.disconnected(peer, is_silent=is_silent)
+        for relay in self._components.failure_detector.connected_peers(peer):
+            self._components.peers.add_detour(peer, relay)
         self._components.lease.forget(peer)
         self._components.readiness.lost(peer)
         self._components.peers.reconcile()
@@ -60,29 +60,29 @@ class PeerRouter:
 
     def _forget_greetings(self, peer: NodeName) -> None:
         """Greet again on every route to a peer or through it: messages on them may have been lost."""
-        self._greeted = {way: None for way in self._greeted if peer not in way}
+        self._greeted = {route: None for route in self._greeted if peer not in route}
 
     def greet(self) -> None:
-        """Speak by new ways once this node's units are known: silence beats a false "nothing"."""
+        """Announce this node's units on new routes, but only once they are known: "none" would be false."""
         view = self._view
-        is_news = len(self._greeted) != len(view.connected) or bool(view.detours)
-        if not is_news or not self._components.reporter.is_complete:
+        may_have_new_route = len(self._greeted) != len(view.connected) or bool(view.detours)
+        if not may_have_new_route or not self._components.reporter.is_complete:
             return
-        for way in view.routes:
-            if way not in self._greeted:
-                self._greeted[way] = None
-                self._components.readiness.greet(*way)
+        for route in view.routes:
+            if route not in self._greeted:
+                self._greeted[route] = None
+                self._components.readiness.greet(*route)
 
     def greet_anew(self) -> None:
-        """Speak by every way again: this node is another incarnation."""
+        """Announce again on every route, because this node is a new incarnation."""
         self._greeted.clear()
 
-    def hear(self, peer: NodeName, message: Message | Direct | Relay) -> None:
-        """Take a message."""
+    def receive(self, peer: NodeName, message: Message | Direct | Relay) -> None:
+        """Handle a message from a connected peer."""
         match message:
             case Relay(source=source, target=target, message=inner):
                 if target == self._view.me:
-                    self._hear_direct(source, inner, by=peer)
+                    self._receive_direct(source, inner, by=peer)
                 elif target in self._view.connected and source == peer:
                     self._view.outbox.put(Send(peer=target, message=message))
             case _ if isinstance(message, Message):
@@ -90,9 +90,9 @@ class PeerRouter:
             case PrefetchHint():
                 self._components.prefetch.hear(message)
             case _:
-                self._hear_direct(peer, message, by=peer)
+                self._receive_direct(peer, message, by=peer)
 
-    def _hear_direct(self, peer: NodeName, message: Passable | Safety, *, by: NodeName) -> None:
+    def _receive_direct(self, peer: NodeName, message: Passable | Safety, *, by: NodeName) -> None:
         components = self._components
         match message:
             case Announce():
@@ -106,7 +106,7 @@ class PeerRouter:
                 if components.readiness.hear(peer, message) and message.is_stopping:
                     components.mirrors.stopping(message.unit)
             case Barrier():
-                # Before it knows what runs here this node must not say that nothing does; it is asked again.
+                # Until the units are read, "no dependent runs here" might be false. The peer retries.
                 if components.reporter.is_complete:
                     components.barriers.serve(peer, message)
             case BarrierDone():
@@ -116,34 +116,34 @@ class PeerRouter:
             case RemoteJobDone():
                 components.remote_jobs.hear_done(peer, message)
             case _:
-                self._hear_of_safety(peer, message)
+                self._receive_safety(peer, message)
 
-    def _hear_of_safety(self, peer: NodeName, message: Safety) -> None:
+    def _receive_safety(self, peer: NodeName, message: Safety) -> None:
         components = self._components
         match message:
             case LeaseRequest():
-                components.lease.hear_request(peer, message)
+                components.lease.receive_request(peer, message)
             case LeaseReply():
                 self.renewed(message)
             case Reachability():
-                components.failure_detector.hear(peer, message)
-                self._hear_of_way(peer, message)
+                components.failure_detector.receive(peer, message)
+                self._update_detour(peer, message)
             case FenceOrder():
-                components.fencing.take(peer, message)
+                components.fencing.receive_request(peer, message)
             case FenceDone():
-                components.fencing.hear_done(message)
+                components.fencing.receive_result(message)
             case _:
                 assert_never(message)
 
-    def _hear_of_way(self, helper: NodeName, message: Reachability) -> None:
-        """Note that a peer's stream to another node is gone, or is a new one."""
-        self._components.peers.remove_detour(message.node, helper)
-        self._greeted.pop((helper, message.node), None)
-        self._components.readiness.unheard(message.node, by=helper)
+    def _update_detour(self, relay: NodeName, message: Reachability) -> None:
+        """Update the relay routes: a peer's stream to another node has ended or is new."""
+        self._components.peers.remove_detour(message.node, relay)
+        self._greeted.pop((relay, message.node), None)
+        self._components.readiness.unheard(message.node, by=relay)
         if message.is_heard and message.node != self._view.me and message.node not in self._view.connected:
-            self._components.peers.add_detour(message.node, helper)
+            self._components.peers.add_detour(message.node, relay)
 
     def renewed(self, reply: LeaseReply) -> None:
-        """Take an answer to this node's own request, from whoever leads."""
-        if self._components.lease.hear_reply(reply):
+        """Handle the leader's reply to this node's lease request."""
+        if self._components.lease.receive_reply(reply):
             self._components.watchdog.renewed()

@@ -130,7 +130,7 @@ class RequestRouter:
                     ),
                 )
             case ConfirmOff() if not self._is_quorate() and request.node == self._tiebreak.partner:
-                self._fencing.take_word(request.node)
+                self._fencing.confirm_off(request.node)
                 self._confirming[client] = request
             case _:
                 if not self._is_quorate():

@@ -5,7 +5,7 @@ import pytest
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.engine.fencing.takeover_time import COMMIT_USEC, HEARING_USEC
+from synod.engine.fencing.takeover_time import COMMIT_USEC, HEARTBEAT_TIMEOUT_USEC
 from synod.engine.status import list_bounds
 from synod.log.etcd.timing import VACANCY_USEC
 from synod.model.spec import UnitSpec
@@ -110,7 +110,8 @@ def test_the_bound_holds_when_a_last_word_appears_after_etcds_election() -> None
     service.cut = dict.fromkeys(others, since + VACANCY_USEC)
     world[home].power_cut()
     world.run_until(lambda: bool(world.active(WEB)), "web elsewhere")
-    assert 0 <= bound["lease_of_leader_usec"] - (world.clock.now - since) < 2 * HEARING_USEC + COMMIT_USEC
+    margin = bound["lease_of_leader_usec"] - (world.clock.now - since)
+    assert 0 <= margin < 2 * HEARTBEAT_TIMEOUT_USEC + COMMIT_USEC
 
 
 def test_an_agent_that_starts_without_etcd_knows_who_depends_on_its_units() -> None:

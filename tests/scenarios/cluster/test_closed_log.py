@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A log that has ended: the same last state everywhere, and nothing that hangs on it goes on."""
+"""A closed log: every node has the same final state, and no lease is renewed."""
 
 import pytest
 

@@ -22,7 +22,7 @@ def away(db: UnitSpec) -> World:
 
 
 def back(world: World) -> str:
-    """Let b run units again, and say where db is after a while."""
+    """Let b run units again, and return where db is after a while."""
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=False))
     world.run(10 * SEC)
     return where(world, "db")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Influence=: whether a unit has a say in where those are that it goes with."""
+"""Influence=: whether a unit affects the placement of the units with which it is colocated."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def test_where_a_unit_goes_that_has_to_leave_its_node(keys: dict[str, object], h
 
 
 @pytest.mark.parametrize("has_influence", [True, False])
-def test_who_fails_takes_along_whom_it_may(has_influence: bool) -> None:
+def test_a_failing_unit_moves_the_units_that_it_may_influence(has_influence: bool) -> None:
     world = pair(colocate_with="db", has_influence=has_influence, failure_limit=1)
     world["b"].services.crash(u("monitor"))
     world.run(20 * SEC)
@@ -52,7 +52,7 @@ def test_a_failure_is_no_reason_to_leave_a_node_that_would_not_do_any_more(has_i
         assert systemctl(world, "b", "start", name).status == 0
     assert (where(world, "db"), where(world, "monitor")) == ("b", "b")
     synodctl(world, "a", AttributeRequest(node=NodeName("b"), name="disk", value="slow"))
-    world.run(SEC)  # the log hears a little later that db is up
+    world.run(SEC)  # the log records a little later that db is up
     world["b"].services.crash(u("monitor"))
     world.run(20 * SEC)
     assert where(world, "db") == ("c" if has_influence else "b")

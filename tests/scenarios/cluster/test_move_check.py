@@ -55,7 +55,7 @@ def test_its_move_is_refused_until_the_provider_is_back(key: str, instances: int
 
 
 @pytest.mark.parametrize("key", ["requires", "part_of"])
-def test_so_is_the_move_of_what_it_would_go_down_with(key: str) -> None:
+def test_so_is_the_move_of_a_unit_whose_stop_would_propagate_to_it(key: str) -> None:
     keys = {"requires": "db web"} if key == "requires" else {"requires": "db", key: "web"}
     world = crash(running(DB, spec("web", prefer="b:10"), on("app", "c", after="db web", **keys)), "db")
     assert (move(world, "web", "a").answer, where(world, "app")) == (REFUSAL.format("app"), "c")

@@ -127,7 +127,7 @@ def test_a_later_start_does_not_look_for_the_old_node() -> None:
     assert told == ["a", ""]
 
 
-def test_what_runs_elsewhere_waits_for_no_node_that_is_shut_down() -> None:
+def test_a_unit_that_runs_elsewhere_waits_for_no_node_that_is_shut_down() -> None:
     world = running(shutdown_wait_usec=None)
     move(world)
     world.run(SEC)  # it is starting on b

@@ -55,7 +55,7 @@ def test_it_comes_back_with_its_node(wait: int | None) -> None:
     assert [line for line in order.lines if line.startswith("db ") and not line.endswith(" b")] == []
 
 
-def test_it_waits_as_long_as_it_says() -> None:
+def test_it_waits_for_the_configured_time() -> None:
     world = down(wait=A_MINUTE)
     world.run(50 * SEC)
     assert where(world, "db") == ""
@@ -73,7 +73,7 @@ def test_it_waits_for_ever_and_through_a_change_of_leaders() -> None:
 
 
 @pytest.mark.parametrize("word", ["start", "move", "drain"])
-def test_a_word_ends_the_wait(word: str) -> None:
+def test_an_administrator_s_request_ends_the_wait(word: str) -> None:
     world = down(wait=FOR_EVER)
     if word == "start":
         assert systemctl(world, "c", "start", "db").status == 0
@@ -84,7 +84,7 @@ def test_a_word_ends_the_wait(word: str) -> None:
     becomes(world, lambda: where(world, "db") == ("c" if word == "move" else "a"), "db runs elsewhere")
 
 
-def test_what_was_stopped_waits_for_nobody() -> None:
+def test_a_stopped_unit_waits_for_no_node() -> None:
     world = down(wait=FOR_EVER)
     synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True))
     assert row(world, "db").awaited is None

@@ -30,7 +30,7 @@ from tests.scenarios.helpers import (
 )
 
 
-def test_without_a_quorum_a_stop_is_local_and_said_so() -> None:
+def test_without_a_quorum_a_stop_is_local_and_reported_as_such() -> None:
     world = web_on_b_and_db_on_a()
     systemctl(world, "c", "start", "web")
     world["b"].power_cut()
@@ -159,7 +159,7 @@ def test_a_lost_node_holds_a_stop_up_for_an_instance_that_ran_there_before_it_wa
     world.run(SEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
     assert synodctl(world, "a", AttributeRequest(node=NodeName("c"), name="rack", value="r1")).status == 0
-    world["a"].kill_agent()  # the next one has not heard from c: only the log knows
+    world["a"].kill_agent()  # the next agent has no report from c, only the log
     world.run(10 * SEC)
     systemctl(world, "a", "stop", "db")
     assert said(world["a"], MessageId.BARRIER_TIMED_OUT, "db")

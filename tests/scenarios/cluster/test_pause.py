@@ -48,7 +48,7 @@ def reason(world: World) -> str:
     return str(found["text"])
 
 
-def test_what_fails_is_recovered_afterwards() -> None:
+def test_a_failed_unit_is_recovered_afterwards() -> None:
     world, home = paused(spec("db"), WEB, start="web")
     assert "the cluster is paused, and neither moves, stops nor recovers it" in reason(world)
     world[home].services.crash(u("db"))
@@ -109,7 +109,7 @@ def test_a_ticket_is_revoked_afterwards() -> None:
     becomes(world, lambda: where(world, "db") + where(world, "all") == "", "both are down")
 
 
-def test_what_administrators_say_counts() -> None:
+def test_administrators_requests_take_effect() -> None:
     world, home = paused(spec("db"), on("web", "a", "b", "c"))
     assert systemctl(world, home, "restart", "db").status == 0
     assert systemctl(world, home, "stop", "db").status == 0
@@ -125,7 +125,7 @@ def test_what_administrators_say_counts() -> None:
     assert (where(world, "db"), len(where(world, "web"))) == ("", 1)
 
 
-def test_what_has_manage_no_stays_down_afterwards() -> None:
+def test_a_unit_with_manage_no_stays_down_afterwards() -> None:
     world, home = paused(spec("db", is_managed=False))
     world[home].services.crash(u("db"))
     world.run(5 * SEC)
@@ -135,7 +135,7 @@ def test_what_has_manage_no_stays_down_afterwards() -> None:
     assert row(world, "db").failure is not None
 
 
-def test_status_says_so() -> None:
+def test_status_shows_the_pause() -> None:
     world, _ = paused(spec("db"))
     assert status.status(node_of(world, "a"))["paused"] is True
     resume(world)
@@ -143,7 +143,7 @@ def test_status_says_so() -> None:
     assert status.status(node_of(world, "a"))["paused"] is False
 
 
-def test_what_conflicts_with_a_unit_that_comes_back_does_not_start_at_boot() -> None:
+def test_a_unit_that_conflicts_with_a_returning_unit_does_not_start_at_boot() -> None:
     """Afterwards the log would want the one, and nobody would stop the other."""
     world, home = paused(on("db", "a"), on("web", "b", conflicts="db", instances=None))
     world["b"].enabled = [u("web")]

@@ -94,8 +94,8 @@ def test_a_move() -> None:
     assert synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName("z"))).status == 12
 
 
-def test_what_was_moved_fails_over_like_any_other_unit() -> None:
-    """A move is a word for once, and no rule that somebody has to remember."""
+def test_a_moved_unit_fails_over_like_any_other_unit() -> None:
+    """A move applies once, and leaves no constraint behind."""
     world = cluster(DB)
     systemctl(world, "a", "start", "db")
     home = where(world, "db")
@@ -285,7 +285,7 @@ def test_colocation_and_separation() -> None:
     assert where(world, "spare") not in ("", where(world, "web"))
 
 
-def test_a_unit_is_placed_when_the_one_that_shuns_it_has_gone() -> None:
+def test_a_unit_is_placed_when_the_unit_with_an_anti_affinity_to_it_has_gone() -> None:
     world = cluster(on("db", "a"), on("web", "a", separate_from="db"))
     assert systemctl(world, "b", "start", "web").status == 0
     call = systemctl(world, "b", "start", "db")
@@ -384,7 +384,7 @@ def test_a_rogue_copy_is_alarmed_and_stopped() -> None:
     systemctl(world, "a", "start", "db")
     home = where(world, "db")
     other = "abc".replace(home, "")[0]
-    # Somebody forces the files that gate the start: the checkers have to look away.
+    # Somebody forces the files that gate the start: the checkers must ignore that.
     world._checkers = ()
     world[other].run[f"grant/{u('db')}"] = 1
     world[other].services.run("start", u("db"), lambda _: None)
@@ -400,7 +400,7 @@ def test_a_node_s_state_is_shown() -> None:
     assert {node.state for node in leader.agent.node.state.nodes.values()} == {NodeState.ONLINE}
 
 
-def test_who_was_removed_is_no_peer_of_an_agent_that_reads_the_past() -> None:
+def test_a_removed_node_is_no_peer_of_an_agent_that_replays_the_log() -> None:
     """The log's beginning still has it: it is dropped once the log has been read to its end."""
     world = cluster()
     assert synodctl(world, "c", Leave()).status == 0

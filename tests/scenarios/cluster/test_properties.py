@@ -53,7 +53,7 @@ def test_a_new_strategy_moves_nothing_that_runs() -> None:
     assert "".join(where(world, name) for name in NAMES) == before
 
 
-def test_what_waits_for_room_starts_when_nobody_counts() -> None:
+def test_a_unit_that_waits_for_capacity_starts_when_capacity_is_ignored() -> None:
     world = world_with("", 17, 17)
     assert systemctl(world, "a", "start", "one").status == 1
     choose(world, "default")

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two nodes have no stream, and a third one hears both: dependencies hold by way of it."""
+"""Two nodes have no stream, and a third is connected to both: it relays their dependencies."""
 
 import pytest
 
@@ -17,7 +17,7 @@ cuts = pytest.mark.parametrize("cut", CUTS.values(), ids=CUTS)
 
 
 def apart(*cut: tuple[NodeName, NodeName], web: str = "requires") -> World:
-    """Return a cluster with db on a and web on b, which do not hear each other."""
+    """Return a cluster with db on a and web on b, which have no stream to each other."""
     world = cluster(on("db", "a"), on("web", "b", **{web: "db", "after": "db"}))
     world.run(3 * SEC)
     assert systemctl(world, "c", "start", "web").status == 0
@@ -67,7 +67,7 @@ def test_a_stop_that_takes_longer_than_the_hold_s_timeout_is_waited_for() -> Non
     assert order.index("web inactive b") < order.index("db deactivating a")
 
 
-def test_nothing_is_started_on_the_word_of_a_node_that_nobody_hears() -> None:
+def test_the_last_report_of_a_node_without_any_route_starts_nothing() -> None:
     world = apart()
     systemctl(world, "b", "stop", "web")
     world.network.cut(A, C)
@@ -80,8 +80,8 @@ def test_nothing_is_started_on_the_word_of_a_node_that_nobody_hears() -> None:
     assert world.wait(call, 20 * SEC).status == 0
 
 
-def told_by_others(world: World) -> list[Received]:
-    """Return a list that takes what b hears from a by way of c, from now on."""
+def relayed_messages(world: World) -> list[Received]:
+    """Return a list that collects the messages that c relays from a to b, from now on."""
     told: list[Received] = []
     step = world.step
 
@@ -98,7 +98,7 @@ def test_a_first_greeting_that_took_longer_changes_nothing() -> None:
     """It was sent before anything was up."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)
-    told = told_by_others(world)
+    told = relayed_messages(world)
     world.network.cut(A, B)
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "db").status == 0
@@ -108,10 +108,10 @@ def test_a_first_greeting_that_took_longer_changes_nothing() -> None:
     assert agent.node.readiness.holders(u("db")) == (A,)
 
 
-def test_a_word_that_took_longer_changes_nothing() -> None:
+def test_a_delayed_report_changes_nothing() -> None:
     """The grant is kept while systemd restarts a unit: the log contradicts nobody."""
     world = apart()
-    told = told_by_others(world)
+    told = relayed_messages(world)
     world["c"].kill_agent()
     world.run(5 * SEC)
     late = next(event for event in told if "db.service" in str(event))

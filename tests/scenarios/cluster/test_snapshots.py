@@ -68,7 +68,7 @@ def test_units_run_on_while_the_state_is_replaced_below_them() -> None:
     assert world["a"].services.runs(u("db")) == 1
 
 
-def test_what_was_wanted_meanwhile_is_done() -> None:
+def test_requests_made_meanwhile_are_carried_out() -> None:
     world = compacting(spec("everywhere", instances=None))
     assert synodctl(world, "a", StartUnits(unit=u("everywhere"), is_waiting=True)).status == 0
     cut_off(world, "c")

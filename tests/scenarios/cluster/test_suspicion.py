@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What gossip says of a silent node: it may put a conclusion off, and proves nothing."""
+"""Gossip about a disconnected node may delay the failure detector, and proves nothing."""
 
 import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import status
-from synod.engine.cluster.suspicion import BLIND_USEC
+from synod.engine.cluster.suspicion import UNRELIABLE_USEC
 from synod.engine.fencing.failure_detector import SILENT_USEC
 from synod.engine.protocol import events
 from synod.gossip.members import Status
@@ -19,7 +19,7 @@ A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 
 
 def pair(lease: int = LEASE_USEC) -> World:
-    """Two nodes, of which a leads: nobody else can say that it hears b."""
+    """Two nodes, of which a leads: no third node can report a connection to b."""
     world = World(0, "ab", ())
     world["b"].leases = (lease,)
     world.form()
@@ -42,17 +42,17 @@ def is_missed(world: World) -> bool:
 def fall_silent(world: World, *, datagrams: bool) -> None:
     """Let a believe that the stream of b fell silent, and its datagrams pass or not."""
     world.network.datagrams.loss_chance = 0.0 if datagrams else 1.0
-    world.floods.is_excused = True  # the stream still carries b's word that it is back, each time at once
+    world.floods.is_excused = True  # the stream still carries b's new registration, each time at once
     agent(world, "a").lost(B, is_silent=True)
 
 
 def shown(world: World, by: str, of: str) -> tuple[str, list[str]]:
-    """Return a node's state and accusers, as list-nodes says."""
+    """Return a node's state and accusers, as list-nodes shows them."""
     (row,) = [row for row in status.list_nodes(agent(world, by).node) if row["name"] == of]  # type: ignore[index,call-overload]
     return row["state"], row["suspected_by"]  # type: ignore[index,call-overload,return-value]
 
 
-def test_a_silent_node_that_nobody_vouches_for_is_lost_at_once() -> None:
+def test_a_silent_node_that_answers_no_probe_is_lost_at_once() -> None:
     world = pair()
     fall_silent(world, datagrams=False)
     world.run(SILENT_USEC + 100 * MSEC)
@@ -69,7 +69,7 @@ def test_a_node_that_answers_datagrams_has_a_leases_time_to_come_back(lease: int
     assert is_missed(world), "a node that can be told nothing is of no use"
 
 
-def test_a_suspicion_takes_the_word_back() -> None:
+def test_a_suspicion_cancels_an_answered_probe() -> None:
     world = pair()
     fall_silent(world, datagrams=True)
     world.run(SEC)
@@ -79,7 +79,7 @@ def test_a_suspicion_takes_the_word_back() -> None:
     assert is_missed(world)
 
 
-def test_an_answer_from_before_the_loss_says_nothing() -> None:
+def test_a_probe_answered_before_the_loss_does_not_count() -> None:
     world = pair()
     agent(world, "a").step(events.PeerAnsweredProbe(peer=B))
     world.run(1)
@@ -92,7 +92,7 @@ def test_a_leader_that_stood_still_waits_for_every_heartbeat() -> None:
     world = pair()
     agent(world, "a").step(events.NodeStalled(span=SEC))
     fall_silent(world, datagrams=False)
-    world.run(BLIND_USEC - 100 * MSEC)
+    world.run(UNRELIABLE_USEC - 100 * MSEC)
     assert not is_missed(world)
     world.run(200 * MSEC)
     assert is_missed(world)
@@ -105,11 +105,11 @@ def test_a_leader_without_a_link_accuses_nobody() -> None:
     world.run(4 * SEC)
     assert not is_missed(world)
     agent(world, "a").step(events.OwnLinkChanged(is_up=True))
-    world.run(BLIND_USEC + 100 * MSEC)
+    world.run(UNRELIABLE_USEC + 100 * MSEC)
     assert is_missed(world)
 
 
-def test_no_opinion_moves_a_unit_of_a_node_that_is_heard() -> None:
+def test_no_suspicion_moves_a_unit_of_a_connected_node() -> None:
     world = cluster(spec("db"))
     world.run(3 * SEC)
     systemctl(world, "c", "start", "db")
@@ -160,7 +160,7 @@ def test_a_node_whose_cable_is_out_blames_nobody() -> None:
     assert [shown(world, by, of) for by in "abc" for of in "abc"] == [("online", [])] * 9
 
 
-def test_a_member_that_left_takes_what_was_said_of_it_along() -> None:
+def test_suspicions_and_facts_of_a_former_member_are_forgotten() -> None:
     world = pair()
     suspicions = agent(world, "a").node.suspicions
     suspicions.take(events.PeerStatusChanged(peer=B, status=Status.SUSPECT, accusers=(A,)))

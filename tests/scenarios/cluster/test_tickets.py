@@ -34,7 +34,7 @@ MISSING = (
 )
 
 
-def say(world: World, verb: str, name: str = "north", node: str = "a") -> None:
+def set_ticket(world: World, verb: str, name: str = "north", node: str = "a") -> None:
     assert synodctl(world, node, TicketRequest(ticket=name, verb=TicketVerb(verb))).status == 0
 
 
@@ -42,7 +42,7 @@ def running(*specs: UnitSpec, start: str = "db") -> tuple[World, str]:
     """A cluster that has the ticket and runs a unit, and where db runs."""
     world = cluster(*specs)
     world.run(3 * SEC)
-    say(world, "grant")
+    set_ticket(world, "grant")
     assert systemctl(world, "c", "start", start).status == 0
     world.run(SEC)
     return world, where(world, "db")
@@ -66,7 +66,7 @@ def test_a_start_fails_at_once_and_is_made_when_the_ticket_is_granted() -> None:
     assert reason(world) == MISSING
     world.run(10 * SEC)
     assert where(world, "db") == ""
-    say(world, "grant")
+    set_ticket(world, "grant")
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
 
 
@@ -74,31 +74,31 @@ def test_all_tickets_have_to_be_granted() -> None:
     world = cluster(spec("db", tickets=("north", "south")))
     world.run(3 * SEC)
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=False))
-    say(world, "grant", "south")
+    set_ticket(world, "grant", "south")
     world.run(5 * SEC)
     assert where(world, "db") == ""
-    say(world, "grant", "north")
+    set_ticket(world, "grant", "north")
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
 
 
 @pytest.mark.parametrize(("loss", "cure"), [("revoke", "grant"), ("standby", "activate")])
-def test_what_runs_is_stopped_after_its_dependents_and_comes_back(loss: str, cure: str) -> None:
+def test_a_running_unit_is_stopped_after_its_dependents_and_comes_back(loss: str, cure: str) -> None:
     world, _ = running(DB, WEB, start="web")
     order = Order(world)
-    say(world, loss)
+    set_ticket(world, loss)
     becomes(world, lambda: where(world, "db") + where(world, "web") == "", "both are down")
     assert order.index("web inactive") < order.index("db deactivating")
     assert [(one.failure, one.fail_counts) for one in (row(world, "db"), row(world, "web"))] == [
         (None, {})
     ] * 2
     assert f"synodctl ticket {cure} north" in reason(world, "web")
-    say(world, cure)
+    set_ticket(world, cure)
     becomes(world, lambda: len(where(world, "db") + where(world, "web")) == 2, "both are back")
 
 
 def test_frozen_it_runs_on_and_is_not_started_anew() -> None:
     world, home = running(FROZEN)
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     synodctl(world, "a", Drain(node=NodeName(home), is_drained=True))
     synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName("abc".replace(home, "")[0])))
     world.run(10 * SEC)
@@ -108,14 +108,14 @@ def test_frozen_it_runs_on_and_is_not_started_anew() -> None:
     world.run(10 * SEC)
     assert (where(world, "db"), row(world, "db").grants) == ("", {})
     assert reason(world) == MISSING
-    say(world, "grant")
+    set_ticket(world, "grant")
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
 
 
 def test_frozen_it_is_not_restarted_by_its_own_node() -> None:
     world, home = running(FROZEN)
     behave(world, "db", restart_usec=SEC // 10)
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     world.run(SEC)
     world[home].services.crash(u("db"))
     world.run(10 * SEC)
@@ -124,16 +124,16 @@ def test_frozen_it_is_not_restarted_by_its_own_node() -> None:
 
 @pytest.mark.parametrize("instances", [1, None])
 def test_frozen_a_start_under_way_at_the_revoke_carries_its_dependents(instances: int | None) -> None:
-    """It comes up when its gate is closed already, and its hold needs the gate (storm 209757)."""
+    """It comes up when its gate is closed already, and its hold needs the gate (fuzz seed 209757)."""
     db = on("db", "a", tickets=("north",), stops_without_ticket=False, instances=instances)
     world = cluster(db, on("web", "a", requires="db", after="db"))
     behave(world, "db", start_usec=SEC, restart_usec=SEC // 10)
     world.run(3 * SEC)
-    say(world, "grant")
+    set_ticket(world, "grant")
     world.systemctl("a", "start", u("web"))
     db_there = world["a"].services.show
     world.run_until(lambda: db_there(u("db")).active == "activating", "db is on its way up")
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     becomes(world, lambda: where(world, "web") == "a", "web has its provider")
     world["a"].services.crash(u("db"))
     world.run(10 * SEC)
@@ -143,15 +143,15 @@ def test_frozen_a_start_under_way_at_the_revoke_carries_its_dependents(instances
 def test_frozen_it_makes_no_room() -> None:
     web = on("web", "a", "b", "c", priority=5, separate_from="db", instances=3)
     world, home = running(FROZEN, web)
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
     world.run(10 * SEC)
     assert (where(world, "db"), where(world, "web")) == (home, "abc".replace(home, ""))
 
 
-def test_on_standby_even_what_would_run_on_is_stopped() -> None:
+def test_on_standby_even_a_unit_that_would_be_frozen_is_stopped() -> None:
     world, _ = running(FROZEN)
-    say(world, "standby")
+    set_ticket(world, "standby")
     becomes(world, lambda: where(world, "db") == "", "db is down")
 
 
@@ -160,10 +160,10 @@ def test_the_leader_is_lost_in_between() -> None:
     behave(world, "db", stop_usec=SEC)
     leader = world.leader()
     assert leader is not None
-    say(world, "revoke", node=next(name for name in "abc" if name != leader.name))
+    set_ticket(world, "revoke", node=next(name for name in "abc" if name != leader.name))
     leader.kill_agent()
     becomes(world, lambda: where(world, "db") + where(world, "web") == "", "both are down")
-    say(world, "grant", node=home)
+    set_ticket(world, "grant", node=home)
     becomes(world, lambda: len(where(world, "db") + where(world, "web")) == 2, "both are back")
 
 
@@ -179,7 +179,7 @@ def test_a_node_was_away_during_the_revoke() -> None:
     world.network.heal_all()
     world.run(20 * SEC)
     assert where(world, "db") == ""
-    say(world, "grant", node=other)
+    set_ticket(world, "grant", node=other)
     becomes(world, lambda: len(where(world, "db")) == 1, "db runs")
 
 
@@ -197,22 +197,22 @@ def test_an_annotation_stops_nothing() -> None:
 
 def test_manage_no_counts_more() -> None:
     world, home = running(spec("db", tickets=("north",), is_managed=False))
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     world.run(10 * SEC)
     assert where(world, "db") == home
 
 
-def test_what_runs_everywhere_is_stopped_and_comes_back() -> None:
+def test_a_per_node_unit_is_stopped_and_comes_back() -> None:
     world, _ = running(spec("db", tickets=("north",), instances=None))
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
     assert where(world, "db") == "abc"
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     becomes(world, lambda: where(world, "db") == "", "db is down")
     world["b"].kill_agent()
     world.run(3 * SEC)
     assert systemctl(world, "b", "start", "db").status != 0
     assert "needs the ticket 'north'" in " ".join(gate_text(world["b"], "db"))
-    say(world, "grant")
+    set_ticket(world, "grant")
     becomes(world, lambda: where(world, "db") == "abc", "db is back")
 
 
@@ -227,7 +227,7 @@ def test_an_instance_is_stopped_again_if_somebody_s_stop_of_it_was_under_way_and
     stop = world.systemctl("b", "stop", u("db"))
     world.run(SEC)
     if is_revoked:
-        say(world, "revoke")
+        set_ticket(world, "revoke")
     else:
         synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
     assert world.wait(stop).status != 0
@@ -238,21 +238,21 @@ def test_a_start_that_goes_on_without_its_ticket_is_waited_for() -> None:
     """Seed 33155."""
     world = cluster(FROZEN, on("web", "b", after="db"))
     world.run(3 * SEC)
-    say(world, "grant")
+    set_ticket(world, "grant")
     behave(world, "db", start_usec=3 * SEC)
     order = Order(world)
     for name in ("db", "web"):
         world.systemctl("b", "start", u(name))
         world.run(SEC)
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     becomes(world, lambda: bool(where(world, "db") and where(world, "web")), "both are up")
     assert order.index("db active") < order.index("web activating")
 
 
-def test_what_ran_nowhere_is_not_started_by_a_grant() -> None:
+def test_a_unit_that_ran_nowhere_is_not_started_by_a_grant() -> None:
     world = cluster(DB, spec("web", tickets=("north",), instances=None))
     for verb in ("grant", "revoke", "grant"):
-        say(world, verb)
+        set_ticket(world, verb)
         world.run(3 * SEC)
     assert where(world, "db") + where(world, "web") == ""
 
@@ -271,17 +271,17 @@ def test_list_tickets() -> None:
     ]
 
 
-def test_what_one_node_alone_has_started_needs_it_as_well() -> None:
+def test_a_unit_started_on_one_node_only_needs_the_ticket_as_well() -> None:
     world = cluster(spec("db", tickets=("north",), instances=None))
     world.run(3 * SEC)
-    say(world, "grant")
+    set_ticket(world, "grant")
     assert synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=True)).status == 0
     world.run(SEC)
     assert systemctl(world, "b", "start", "db").status == 0
     assert where(world, "db") == "b"
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     becomes(world, lambda: where(world, "db") == "", "db is down")
-    say(world, "grant")
+    set_ticket(world, "grant")
     world.run(5 * SEC)
     assert where(world, "db") == ""
 
@@ -291,7 +291,7 @@ def test_a_start_that_is_refused_does_not_save_an_instance_without_its_ticket() 
     db = spec("db", tickets=("north",), instances=None)
     world, _ = running(db, on("web", "c", binds_to="db", after="db"), start="web")
     behave(world, "web", stop_usec=2 * SEC)
-    say(world, "revoke")
+    set_ticket(world, "revoke")
     world.run(SEC)
     for node in "abc":
         assert systemctl(world, node, "start", "db").status != 0

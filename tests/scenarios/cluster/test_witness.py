@@ -28,7 +28,7 @@ def take_over(world: World, node: str) -> None:
     becomes(world, lambda: where(world, "db") == node, f"{node} takes it over")
 
 
-def test_two_nodes_are_no_failover_pair_and_say_so() -> None:
+def test_two_nodes_are_reported_as_no_failover_pair() -> None:
     world = World(0, "ab", [on("db", "a", "b")])
     world.form()
     world.run(3 * SEC)
@@ -92,7 +92,7 @@ def test_a_node_that_was_removed_forgets_its_cluster_by_force() -> None:
 
 
 def without_any_proof() -> World:
-    """Lose b, whose only fence device fails, and which therefore has no fuse."""
+    """Lose b, whose only fence device fails, and which therefore has no watchdog."""
     world = World(0, "abc", [on("db", "b", "c")])
     world.form()
     world.run(3 * SEC)
@@ -108,7 +108,7 @@ def without_any_proof() -> World:
     return world
 
 
-def test_an_operator_s_word_is_a_proof_where_there_is_no_other() -> None:
+def test_confirm_off_is_a_proof_where_there_is_no_other() -> None:
     world = without_any_proof()
     assert where(world, "db") == ""
     for name in "ac":
@@ -125,7 +125,7 @@ def test_an_operator_s_word_is_a_proof_where_there_is_no_other() -> None:
     assert where(world, "db") == "c"
 
 
-def test_an_operator_s_word_against_a_node_that_lives_is_refused() -> None:
+def test_confirm_off_of_a_live_node_is_refused() -> None:
     world = World(0, "abc", [on("db", "b", "c")])
     world.form()
     world.run(3 * SEC)

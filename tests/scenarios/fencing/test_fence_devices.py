@@ -39,8 +39,8 @@ def test_with_a_device_units_run_on_without_a_quorum_and_move_when_it_confirms()
 
 
 @pytest.mark.parametrize("cure", ["a device", "a word", "a word about a node whose lease is over"])
-def test_a_conflict_with_what_a_lost_node_may_still_run(cure: str) -> None:
-    """No lease ends a unit that runs everywhere: a device does, or somebody has to look."""
+def test_a_conflict_with_a_unit_that_a_lost_node_may_still_run(cure: str) -> None:
+    """No lease stops a per-node unit. That takes a fence device or an administrator."""
     world = cluster(spec("db", instances=None), on("web", "b", conflicts="db"), on("app", "c"))
     world.run(3 * SEC)
     if cure == "a device":
@@ -91,7 +91,7 @@ def test_a_device_that_does_not_confirm_proves_nothing(behaviour: str) -> None:
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 70 * SEC)
 
 
-def test_a_node_whose_last_device_is_gone_lights_its_watchdog_before_it_promises_it() -> None:
+def test_a_node_whose_last_device_is_gone_arms_its_watchdog_before_announcing_it() -> None:
     world = cluster(on("db", "b", "c"))
     world.run(3 * SEC)
     with_devices(world, "b", "works", "c")

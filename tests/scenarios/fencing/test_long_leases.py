@@ -59,7 +59,7 @@ def test_its_units_run_on_for_the_same_share_of_it() -> None:
 
 @pytest.mark.parametrize("is_lowered", [False, True])
 @pytest.mark.parametrize("has_new_leader", [False, True])
-def test_the_others_wait_for_its_watchdog_and_say_so(*, is_lowered: bool, has_new_leader: bool) -> None:
+def test_the_others_wait_for_its_watchdog_and_report_that(*, is_lowered: bool, has_new_leader: bool) -> None:
     world = running()
     if is_lowered:
         configure(world, 5 * SEC)
@@ -77,7 +77,7 @@ def test_the_others_wait_for_its_watchdog_and_say_so(*, is_lowered: bool, has_ne
     assert has_new_leader or world.clock.now - began <= bound["lease_usec"] < LONG + 3 * SEC
 
 
-def test_a_shorter_one_counts_for_the_others_from_the_next_boot() -> None:
+def test_a_shorter_lease_counts_for_the_others_from_the_next_boot() -> None:
     world = running()
     configure(world, 8 * SEC)
     assert lengths(world) == (8 * SEC, LONG)
@@ -86,7 +86,7 @@ def test_a_shorter_one_counts_for_the_others_from_the_next_boot() -> None:
     assert lengths(world) == (8 * SEC, 8 * SEC)
 
 
-def test_what_an_earlier_incarnation_has_asked_for_does_not_count() -> None:
+def test_the_lease_length_of_an_earlier_incarnation_does_not_count() -> None:
     """A new agent replays it, and the others may know better by then."""
     node = node_of(running(), "b")
     node.view.boot = "later"
@@ -101,7 +101,7 @@ def test_it_does_not_count_before_the_log_has_it() -> None:
     assert world["b"].watchdog_left < LONG - 4 * SEC + 100 * MSEC
 
 
-def test_a_proof_that_was_reckoned_with_the_shorter_one_is_refused() -> None:
+def test_a_proof_computed_with_the_shorter_lease_is_refused() -> None:
     state = decode_state(encode_state(node_of(running(), "a").state))
     row = state.nodes[B]
     assert row.lease_usec == LONG

@@ -85,7 +85,7 @@ def test_agents_killed_while_all_is_up_change_nothing(victims: str, home: str, n
 
 
 def test_a_provider_that_went_while_the_agent_was_away_takes_a_bound_unit_along() -> None:
-    """The word that an earlier agent had of it is good only until there is a newer one."""
+    """The readiness that an earlier agent received is valid only until a newer report arrives."""
     world = web_on_b_and_db_on_a(web="binds_to")
     systemctl(world, "c", "start", "web")
     behave(world, "db", restart_usec=60 * SEC)
@@ -199,7 +199,7 @@ def test_a_unit_that_stops_too_slowly_is_ended_by_the_watchdog() -> None:
     systemctl(world, "a", "start", "db")
     home = where(world, "db")
     world.network.isolate(lambda name: name == home, tuple(world.machines))
-    world.run_until(lambda: not world[home].is_on, "the fuse fires", 5_200 * MSEC)
+    world.run_until(lambda: not world[home].is_on, "the watchdog fires", 5_200 * MSEC)
     world.run_until(lambda: where(world, "db") not in ("", home), "db runs elsewhere", 5 * SEC)
 
 
@@ -254,7 +254,7 @@ def test_a_link_that_is_cut_one_way_changes_the_leader_only(source: str, target:
     assert not [line for line in order.lines if line.startswith("db")]
 
 
-def test_nothing_is_started_on_the_word_of_a_provider_that_cannot_be_heard() -> None:
+def test_the_last_report_of_an_unreachable_provider_starts_nothing() -> None:
     """Its node gives it up for the want of a lease; this one's own link is down, so it concludes nothing."""
     world = cluster(on("db", "b"), spec("all", instances=None, requires="db", after="db"), nodes="ab")
     world.run(3 * SEC)
@@ -271,7 +271,7 @@ def test_nothing_is_started_on_the_word_of_a_provider_that_cannot_be_heard() -> 
 
 
 @pytest.mark.parametrize("delay", [0, 500, 1000, 2000])
-def test_an_agent_that_stops_leaves_no_watchdog_that_is_just_being_lit(delay: int) -> None:
+def test_a_stopping_agent_disarms_a_watchdog_that_is_just_being_armed(delay: int) -> None:
     """It would reset the machine a few seconds later."""
     world = cluster(on("db", "c"))
     world.run(3 * SEC)
@@ -343,7 +343,7 @@ def test_everything_loses_power_and_boots() -> None:
     assert order.index("db active a") < order.index("web activating b")
 
 
-def test_a_boot_starts_what_is_enabled_once_and_does_not_wait() -> None:
+def test_a_boot_starts_enabled_units_once_and_does_not_wait() -> None:
     world = World(0, "abc", [DB])
     for machine in world.machines.values():
         machine.enabled = [u("db")]
@@ -389,7 +389,7 @@ def test_a_start_gives_up_after_its_timeout_and_says_what_it_waited_for() -> Non
     assert text.startswith("gave up waiting: web.service waits for db.service")
 
 
-def test_a_promise_of_a_watchdog_does_not_outlive_the_agent_that_made_it() -> None:
+def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:
     world = cluster(on("db", "b"))
     world.run(3 * SEC)
     with_devices(world, "b", "works", "a")
@@ -400,8 +400,8 @@ def test_a_promise_of_a_watchdog_does_not_outlive_the_agent_that_made_it() -> No
     assert agent is not None
     world["a"].devices.clear()
     agent.step(DevicesLoaded(targets=()))
-    world.run_until(lambda: world["b"].services.show(WATCHDOG).active == "active", "b lights its fuse")
-    world["b"].stop_agent()  # the word on the fuse is said while that on the end is on its way
+    world.run_until(lambda: world["b"].services.show(WATCHDOG).active == "active", "b arms its watchdog")
+    world["b"].stop_agent()  # the watchdog is announced while "unmanaged" is still uncommitted
     world.run(10 * SEC)
     assert state_of(world, "b") is NodeState.UNMANAGED
     assert where(world, "db") == "b"
@@ -417,7 +417,7 @@ def test_an_agent_that_reads_an_old_log_leaves_the_watchdog_alone() -> None:
     assert world["a"].agent is not None
     world["a"].devices.clear()
     world["a"].agent.step(DevicesLoaded(targets=()))
-    world.run_until(lambda: state(world).nodes[NodeName("b")].has_watchdog, "b promises a fuse")
+    world.run_until(lambda: state(world).nodes[NodeName("b")].has_watchdog, "b announces a watchdog")
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
     world["b"].kill_agent()
     world.run_until(lambda: world["b"].agent is not None, "its agent is back")

@@ -68,7 +68,7 @@ def test_after_an_outage_of_the_network_the_last_to_be_back_has_a_while(late: st
     assert (where(world, "db"), world[late].services.runs(u("db"))) == (late, 1) or not is_back
 
 
-def test_who_dies_just_after_an_outage_of_the_network_is_lost_as_soon_as_ever() -> None:
+def test_a_node_that_dies_just_after_a_network_outage_is_lost_without_extra_delay() -> None:
     world = with_devices()
     scatter(world)
     world.run(5 * SEC)
@@ -81,7 +81,7 @@ def test_who_dies_just_after_an_outage_of_the_network_is_lost_as_soon_as_ever() 
     world.run_until(lambda: bool(said(leader, MessageId.NODE_LOST)), "it is lost", 1500 * MSEC)
 
 
-def test_only_what_says_so_stops_without_the_quorum_and_comes_back_with_it() -> None:
+def test_only_units_with_on_quorum_loss_stop_are_stopped_and_return_with_the_quorum() -> None:
     db, cache = spec("db", nodes="a"), spec("cache", nodes="a", stops_without_quorum=True)
     world = with_devices(db, cache)
     scatter(world)
@@ -93,7 +93,7 @@ def test_only_what_says_so_stops_without_the_quorum_and_comes_back_with_it() -> 
 
 
 @pytest.mark.parametrize(("node", "meanwhile"), [("a", ""), ("b", "b")])
-def test_what_needs_it_stops_before_it_if_it_can_be_reached(node: str, meanwhile: str) -> None:
+def test_a_reachable_dependent_stops_first(node: str, meanwhile: str) -> None:
     cache = spec("cache", nodes="a", stops_without_quorum=True)
     world = with_devices(cache, spec("web", nodes=node, requires="cache", after="cache"))
     scatter(world)
@@ -115,8 +115,8 @@ def test_without_a_device_every_unit_with_a_grant_stops(stops: bool) -> None:
 
 
 @pytest.mark.parametrize("past", ["another agent", "a grant"])
-def test_what_runs_everywhere_gets_no_node_reset(past: str) -> None:
-    """Whatever its past, it needs no fuse."""
+def test_a_per_node_unit_causes_no_node_reset(past: str) -> None:
+    """A per-node unit needs no watchdog, whatever its history."""
     free = spec("db", nodes="a", instances=None)
     world = cluster(spec("db", nodes="a") if past == "a grant" else free)
     world.run(3 * SEC)
@@ -140,10 +140,10 @@ def isolate(world: World, node: str) -> None:
 
 
 @pytest.mark.parametrize("is_rebooted", [False, True])
-def test_what_waits_for_news_of_a_conflicting_unit_starts_when_its_node_is_back(
+def test_a_start_that_waits_for_a_conflicting_unit_continues_when_its_node_is_back(
     *, is_rebooted: bool
 ) -> None:
-    world = cluster(spec("db", nodes="b c"), spec("rival", nodes="b c", instances=None, conflicts="db"))
+    world = cluster(spec("db", nodes="b c"), spec("other", nodes="b c", instances=None, conflicts="db"))
     world.run(3 * SEC)
     systemctl(world, "b", "start", "db")
     world.run(SEC)
@@ -157,7 +157,7 @@ def test_what_waits_for_news_of_a_conflicting_unit_starts_when_its_node_is_back(
     assert where(world, "db") == "c"
 
 
-def test_what_runs_everywhere_outlives_an_incarnation_in_the_log_as_well() -> None:
+def test_a_per_node_unit_outlives_an_incarnation_in_the_log_as_well() -> None:
     world = cluster(spec("db", nodes="a"), spec("cache", nodes="a", instances=None))
     world.run(3 * SEC)
     for name in ("db", "cache"):
@@ -173,8 +173,8 @@ def test_what_runs_everywhere_outlives_an_incarnation_in_the_log_as_well() -> No
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("is_leader_alone", [False, True])
-def test_a_leader_that_was_cut_off_brings_no_verdicts_back(seed: int, *, is_leader_alone: bool) -> None:
-    """It has missed the others; said after all were back, that stopped what is bound to their units."""
+def test_an_isolated_leader_declares_no_node_lost_afterwards(seed: int, *, is_leader_alone: bool) -> None:
+    """Its "lost" entries, if committed after the partition, would stop units bound to those nodes."""
     web = spec("web", nodes="c", binds_to="db", after="db", instances=None)
     world = cluster(spec("db", nodes="b", instances=None), web, seed=seed)
     world.run(3 * SEC + seed * 13 * MSEC)
@@ -189,8 +189,8 @@ def test_a_leader_that_was_cut_off_brings_no_verdicts_back(seed: int, *, is_lead
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 1)
 
 
-def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
-    """As the last one of a pair may be, within milliseconds. A proof names the entry of the verdict."""
+def test_a_node_is_declared_lost_once_though_the_leader_is_elected_again() -> None:
+    """As the last one of a pair may be, within milliseconds. A proof names the "lost" entry."""
     world = cluster(spec("db", nodes="b"))
     world.run(3 * SEC)
     leader = node_of(world, "a")
@@ -206,7 +206,7 @@ def test_a_verdict_counts_once_though_its_leader_is_elected_again() -> None:
 
 
 @pytest.mark.parametrize("seed", range(16))
-def test_a_leader_does_not_give_way_to_who_misses_a_dead_node_a_heartbeat_later(seed: int) -> None:
+def test_leadership_does_not_move_to_a_voter_that_notices_a_dead_node_a_heartbeat_later(seed: int) -> None:
     world = cluster(seed=seed)
     world.run(3 * SEC)
     term = node_of(world, "a").log_core.term
@@ -226,7 +226,7 @@ def giving_way(seed: int) -> int:
     return world.clock.now - since
 
 
-def test_a_leader_gives_way_sooner_for_a_node_that_answers_by_way_of_another() -> None:
+def test_leadership_moves_sooner_for_a_node_that_answers_an_indirect_probe() -> None:
     """Not always: gossip may be waiting for another answer."""
     spans = sorted(map(giving_way, range(8)))
     assert spans[len(spans) // 2] < SILENT_USEC + 50 * MSEC
@@ -234,7 +234,7 @@ def test_a_leader_gives_way_sooner_for_a_node_that_answers_by_way_of_another() -
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_leader_without_a_majority_writes_no_verdict(seed: int) -> None:
+def test_a_leader_without_a_majority_declares_no_node_lost(seed: int) -> None:
     """It could not be withdrawn from that leader's own log."""
     world = cluster(seed=seed)
     world.run(3 * SEC + seed * 31 * MSEC)
@@ -244,7 +244,7 @@ def test_a_leader_without_a_majority_writes_no_verdict(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_leader_with_a_majority_knows_so_in_time_for_its_verdict(seed: int) -> None:
+def test_a_leader_with_a_majority_is_confirmed_in_time_to_declare_a_node_lost(seed: int) -> None:
     world = cluster(seed=seed)
     world.run(3 * SEC + seed * 31 * MSEC)
     world["b"].power_cut()
@@ -253,8 +253,8 @@ def test_a_leader_with_a_majority_knows_so_in_time_for_its_verdict(seed: int) ->
     assert len(said(world["a"], MessageId.NODE_LOST)) == 1
 
 
-def test_what_waits_for_news_of_a_conflicting_unit_starts_on_an_administrator_s_word() -> None:
-    world = cluster(spec("db", nodes="b c"), spec("rival", nodes="b c", instances=None, conflicts="db"))
+def test_a_start_that_waits_for_a_conflicting_unit_continues_after_confirm_off() -> None:
+    world = cluster(spec("db", nodes="b c"), spec("other", nodes="b c", instances=None, conflicts="db"))
     world.run(3 * SEC)
     systemctl(world, "b", "start", "db")
     world.run(SEC)

@@ -38,7 +38,7 @@ def test_the_watchdog_never_outlasts_the_lease(delay: int) -> None:
 
 
 @pytest.mark.parametrize("phase", range(0, 500, 100))
-def test_a_pid_1_that_seldom_looks_up_keeps_its_node(phase: int) -> None:
+def test_a_pid_1_that_reads_pings_late_does_not_reset_its_node(phase: int) -> None:
     world = running()
     world.run(phase * MSEC)
     for _ in range(3):

@@ -99,7 +99,7 @@ def without_a_watchdog() -> World:
     return world
 
 
-def test_what_ends_before_the_watchdog_burns_costs_no_reset() -> None:
+def test_a_unit_that_ends_before_the_watchdog_is_armed_causes_no_reset() -> None:
     world = without_a_watchdog()
     behave(world, "synod-fuse", "b", is_skipped=True)
     behave(world, "db", "b", linger_usec=15 * SEC)
@@ -141,7 +141,7 @@ def test_while_the_cluster_is_paused_no_node_is_reset() -> None:
     assert world["b"].boots == 1
 
 
-def test_what_ends_after_all_is_no_case() -> None:
+def test_a_unit_that_ends_late_is_no_stop_failure() -> None:
     world = running(on("db", "b", "c", fences_when_stuck=True))
     behave(world, "db", "b", stuck=1)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
@@ -150,7 +150,7 @@ def test_what_ends_after_all_is_no_case() -> None:
     assert (world["b"].boots, alarms(world)) == (1, [])
 
 
-def test_who_is_asked_why_it_is_down_names_what_is_left() -> None:
+def test_why_names_the_leftover_processes() -> None:
     world = running(spec("db", nodes="b c"))
     behave(world, "db", "b", linger_usec=3600 * SEC)
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
@@ -162,7 +162,7 @@ def test_who_is_asked_why_it_is_down_names_what_is_left() -> None:
 
 @pytest.mark.parametrize("home", "bc")
 @pytest.mark.parametrize("fences", [False, True])
-def test_what_has_to_stop_first_may_be_what_does_not(home: str, fences: bool) -> None:
+def test_the_unit_that_has_to_stop_first_may_fail_to_stop(home: str, fences: bool) -> None:
     """A provider waits for it, and goes on when its node is reset."""
     web = on("web", home, requires="db", after="db", fences_when_stuck=fences)
     world = running(on("db", "b", "c"), web)
@@ -190,7 +190,7 @@ def test_a_node_that_leads_is_reset_as_well() -> None:
     assert world["a"].boots == 2
 
 
-def test_where_it_runs_everywhere_no_node_is_reset() -> None:
+def test_no_node_is_reset_for_a_per_node_unit() -> None:
     world = running(on("db", "b"), spec("web", instances=None, part_of="db", after="db"))
     assert systemctl(world, "c", "start", "web").status == 0
     behave(world, "web", "c", stuck=1000)
@@ -201,7 +201,7 @@ def test_where_it_runs_everywhere_no_node_is_reset() -> None:
 
 
 @pytest.mark.parametrize("count", [1, 2])
-def test_what_is_bound_to_a_lost_provider_is_stopped_again(count: int) -> None:
+def test_a_unit_bound_to_a_lost_provider_is_stopped_again(count: int) -> None:
     """Seed 417: it ran on after its first stop job; also where one of two instances is not enough."""
     share = Share(unit=u("db"), count=count)
     web = on("web", "c", binds_to="db", after="db", shares=(share,) if count > 1 else ())
@@ -216,7 +216,7 @@ def test_what_is_bound_to_a_lost_provider_is_stopped_again(count: int) -> None:
     assert order.lines.count("web deactivating c") == 2
 
 
-def test_what_takes_its_provider_along_is_stopped_again() -> None:
+def test_a_unit_whose_stop_propagates_to_its_provider_is_stopped_again() -> None:
     """Seed 2413: its provider waited for it, and it was taken for one that is on its way down."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", propagates_stop_to="db"))
     world.run(3 * SEC)
@@ -227,7 +227,7 @@ def test_what_takes_its_provider_along_is_stopped_again() -> None:
 
 
 @pytest.mark.parametrize("behaviour", [{}, {"stuck": 1}, {"linger_usec": 3 * SEC}], ids=str)
-def test_a_unit_on_every_node_is_down_before_what_conflicts_with_it(behaviour: dict[str, int]) -> None:
+def test_a_per_node_unit_is_down_before_a_conflicting_unit_starts(behaviour: dict[str, int]) -> None:
     """Seed 16354: one copy ran on, and nobody stopped it again; and what has just come up is heeded."""
     world = cluster(spec("db", instances=None), on("web", "b", conflicts="db"))
     world.run(3 * SEC)
@@ -241,7 +241,7 @@ def test_a_unit_on_every_node_is_down_before_what_conflicts_with_it(behaviour: d
     assert call.ended - call.begun >= behaviour.get("linger_usec", 0), "nothing is left of it"
 
 
-def test_what_ran_on_for_a_node_that_is_gone_serves_others_again() -> None:
+def test_a_unit_that_survived_a_stop_for_a_lost_node_serves_others_again() -> None:
     """Seed 31470: it was kept back for a barrier that nobody waited for any more."""
     web = on("web", "c", requires="db", after="db")
     world = cluster(on("db", "a", "b"), web, on("app", "a", "b", requires="web", after="web"))
@@ -259,8 +259,8 @@ def test_what_ran_on_for_a_node_that_is_gone_serves_others_again() -> None:
     assert order.lines.count("web deactivating c") == 1, "it is not stopped for nothing"
 
 
-def test_what_runs_on_for_ever_is_not_hammered() -> None:
-    """One is bound to two instances, of which one is lost; the other runs everywhere."""
+def test_the_stops_of_a_unit_that_never_ends_are_rate_limited() -> None:
+    """The first unit is bound to two instances, of which one is lost. The second is a per-node unit."""
     web = on("web", "c", binds_to="db", after="db", shares=(Share(unit=u("db"), count=2),))
     world = cluster(on("db", "a", "b", instances=2), web, spec("app", instances=None))
     world.run(3 * SEC)
@@ -276,7 +276,7 @@ def test_what_runs_on_for_ever_is_not_hammered() -> None:
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_new_agent_stops_again_what_resisted_the_one_before(instances: int | None) -> None:
+def test_a_new_agent_retries_a_stop_that_failed_for_its_predecessor(instances: int | None) -> None:
     world = running(on("db", "b", instances=instances))
     behave(world, "db", stuck=1, stop_usec=3 * SEC)
     synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
@@ -287,7 +287,7 @@ def test_a_new_agent_stops_again_what_resisted_the_one_before(instances: int | N
     becomes(world, lambda: where(world, "db") == "", "db is down")
 
 
-def test_what_ran_on_is_stopped_again_only_after_what_depends_on_it() -> None:
+def test_a_failed_stop_is_retried_only_after_the_dependents_have_stopped() -> None:
     """Its hold is gone since the first stop, so that somebody else has to ask."""
     web = on("web", "b", "c", instances=None, requires="db", after="db")
     world = cluster(on("db", "a"), web, on("app", "a", binds_to="web", after="web"))
@@ -306,7 +306,7 @@ def test_what_ran_on_is_stopped_again_only_after_what_depends_on_it() -> None:
     assert not world["a"].services.show(u("app")).is_populated
 
 
-def test_what_ran_on_is_stopped_again_for_a_provider_that_goes_down_with_it() -> None:
+def test_a_failed_stop_is_retried_for_a_provider_that_goes_down_with_the_unit() -> None:
     """Seed 11147: its own barrier was taken for a stop that is under way, and nobody made one."""
     web = on("web", "a", requires="db", after="db", propagates_stop_to="db")
     world = cluster(on("db", "a"), web, on("proxy", "b", requires="web", after="web"))
@@ -370,7 +370,7 @@ def test_no_mirror_is_started_in_a_shutdown() -> None:
     assert not [line for line in lines if "RunJob" in line and "'start'" in line]
 
 
-def test_what_ran_on_is_up_again_with_a_provider_that_could_not_wait_for_it() -> None:
+def test_a_unit_that_survived_its_stop_is_up_again_with_a_provider_that_could_not_wait() -> None:
     """Seed 90310: the barrier was not repeated any more, and nothing else looked at it."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     systemctl(world, "b", "start", "web")
@@ -384,7 +384,7 @@ def test_what_ran_on_is_up_again_with_a_provider_that_could_not_wait_for_it() ->
     becomes(world, lambda: readiness.is_up(u("db")) and readiness.is_up(u("web")), "both are up for others")
 
 
-def test_what_ran_on_is_up_again_when_its_node_has_missed_the_provider_s_return() -> None:
+def test_a_unit_that_survived_its_stop_is_up_again_if_its_node_missed_the_provider_s_return() -> None:
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db", instances=None))
     systemctl(world, "b", "start", "web")
     behave(world, "web", stuck=1000)

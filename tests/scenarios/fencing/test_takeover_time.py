@@ -8,7 +8,13 @@ from synod.base.usec import Usec
 from synod.engine.fencing.failure_detector import MISSED_USEC
 from synod.engine.fencing.fence import ANSWER_USEC
 from synod.engine.fencing.lease import LeaseTiming
-from synod.engine.fencing.takeover_time import BRISK_HEARING_USEC, COMMIT_USEC, HEARING_USEC, Bound, bounds
+from synod.engine.fencing.takeover_time import (
+    COMMIT_USEC,
+    HEARTBEAT_TIMEOUT_USEC,
+    SHORT_HEARTBEAT_TIMEOUT_USEC,
+    Bound,
+    bounds,
+)
 from synod.engine.protocol.events import DevicesLoaded
 from synod.log.protocol.timing import Timing
 from synod.model.commands import InitCluster, NodeState, ReportDevices, ReportSpecs, SetNode, SpecReport
@@ -47,8 +53,9 @@ def bound_of(state: ClusterState, *voters: NodeName) -> Bound:
 
 def test_the_time_to_miss_a_stream_is_that_of_the_streams() -> None:
     settings = StreamSettings()
-    assert CALM_HEARTBEAT_USEC + settings.stall_usec + settings.check_usec == HEARING_USEC
-    assert settings.heartbeat_usec + settings.stall_usec + settings.check_usec == BRISK_HEARING_USEC
+    assert CALM_HEARTBEAT_USEC + settings.stall_usec + settings.check_usec == HEARTBEAT_TIMEOUT_USEC
+    short = settings.heartbeat_usec + settings.stall_usec + settings.check_usec
+    assert short == SHORT_HEARTBEAT_TIMEOUT_USEC
     assert CALM_HEARTBEAT_USEC + settings.check_usec == MISSED_USEC
 
 
@@ -58,7 +65,7 @@ def test_the_lease_and_the_leader_s_election() -> None:
     assert bound.unit == ONE
     assert bound.worst is not None
     assert bound.worst_of_leader is not None
-    assert bound.worst == LEASE.takeover + 2 * HEARING_USEC + COMMIT_USEC
+    assert bound.worst == LEASE.takeover + 2 * HEARTBEAT_TIMEOUT_USEC + COMMIT_USEC
     assert bound.worst_of_leader == bound.worst  # it is elected while the lease runs out
 
 
@@ -75,19 +82,19 @@ def test_leases_may_count_from_the_end_of_an_election_of_etcds_whoever_led_the_n
     assert bound.worst == bound.worst_of_leader == 9_650_000
 
 
-def test_what_can_run_nowhere_else_has_no_bound() -> None:
+def test_a_unit_that_can_run_nowhere_else_has_no_bound() -> None:
     state = state_of(UnitSpec(unit=ONE, nodes=(A, B), avoid_nodes=(B,)))
     assert bound_of(state, A, B, C) == Bound(
         unit=ONE, worst=None, worst_of_leader=None, slowest=None, why_never="no other node may run it"
     )
 
 
-def test_what_is_left_alone_has_no_bound() -> None:
+def test_an_unmanaged_unit_has_no_bound() -> None:
     bound = bound_of(state_of(UnitSpec(unit=ONE, is_managed=False)), A, B, C)
     assert (bound.worst, bound.why_never) == (None, "with Manage=no it stays down until somebody starts it")
 
 
-def test_what_lacks_a_ticket_has_no_bound() -> None:
+def test_a_unit_without_its_ticket_has_no_bound() -> None:
     bound = bound_of(state_of(UnitSpec(unit=ONE, tickets=("north",))), A, B, C)
     assert bound.worst is None
     assert "synodctl ticket grant north" in bound.why_never
@@ -102,9 +109,9 @@ def test_each_fence_device_may_have_to_be_waited_for() -> None:
     assert bound.slowest == B
     assert bound.worst is not None
     assert 2 * ANSWER_USEC < bound.worst < 2 * ANSWER_USEC + 2 * SEC
-    # As long as it burns a fuse, that comes first.
+    # While the node has a watchdog, the lease gives the earlier proof.
     state.nodes[B].has_watchdog = True
-    assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * BRISK_HEARING_USEC + COMMIT_USEC
+    assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * SHORT_HEARTBEAT_TIMEOUT_USEC + COMMIT_USEC
 
 
 def test_without_a_majority_nothing_is_taken_over() -> None:
@@ -128,7 +135,7 @@ def failover(world: World, victim: str, name: str) -> int:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_the_bound_holds_when_the_leader_gives_way_for_a_deaf_node(seed: int) -> None:
+def test_the_bound_holds_when_leadership_moves_for_a_node_that_cannot_receive(seed: int) -> None:
     """As the others see it: the node speaks on, and its streams fall silent one by one."""
     world = cluster(on("db", "b", "c"), seed=f"deaf {seed}")
     systemctl(world, "b", "start", "db")
@@ -139,7 +146,7 @@ def test_the_bound_holds_when_the_leader_gives_way_for_a_deaf_node(seed: int) ->
     assert (leader.name, world.active(u("db"))) == (A, [B])
     most, begun = bound_of(leader.agent.node.state, A, B, C).worst, world.clock.now
     assert most is not None
-    for name, silent_after in ((A, HEARING_USEC - 150_000), (C, HEARING_USEC)):
+    for name, silent_after in ((A, HEARTBEAT_TIMEOUT_USEC - 150_000), (C, HEARTBEAT_TIMEOUT_USEC)):
         world.clock.after(silent_after, lambda name=name: world.network.cut(B, name))
     world.run_until(lambda: world.active(u("db")) == [C], "it runs elsewhere", 30 * SEC)
     assert world.clock.now - begun <= most

@@ -9,7 +9,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine import status
-from synod.engine.fencing.two_node import HOLD_BACK_USEC
+from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff, PauseAll, StartUnits
 from synod.model.commands import NodeState
@@ -49,36 +49,36 @@ def reunite(world: World) -> None:
     becomes(world, lambda: where(world, "db") != "", "db runs")
 
 
-def test_two_nodes_with_devices_are_a_pair_and_say_so(world: World) -> None:
+def test_two_nodes_with_devices_are_reported_as_a_pair(world: World) -> None:
     for name in "ab":
         assert status.status(node_of(world, name))["warnings"] == []
     (bound,) = status.list_bounds(node_of(world, "b"))
-    assert bound["lease_of_leader_usec"] > HOLD_BACK_USEC  # type: ignore[index, call-overload, operator]
+    assert bound["lease_of_leader_usec"] > FENCING_DELAY_USEC  # type: ignore[index, call-overload, operator]
 
 
-def test_who_runs_nothing_takes_over_after_holding_back(world: World) -> None:
+def test_the_voter_without_grants_takes_over_after_the_fencing_delay(world: World) -> None:
     home = where(world, "db")
     began = world.clock.now
     world[home].power_cut()
     becomes(world, lambda: where(world, "db") == other(home), "the other one takes it over")
-    assert world.clock.now - began > HOLD_BACK_USEC
+    assert world.clock.now - began > FENCING_DELAY_USEC
     assert voters(world) == (other(home),)
     reunite(world)
 
 
-def test_who_runs_more_goes_on_at_once(world: World) -> None:
+def test_the_voter_with_more_grants_continues_at_once(world: World) -> None:
     home = where(world, "db")
     world[other(home)].power_cut()
     began = world.clock.now
     becomes(world, lambda: voters(world) == (home,), "it goes on alone")
-    assert world.clock.now - began - SEC < HOLD_BACK_USEC
+    assert world.clock.now - began - SEC < FENCING_DELAY_USEC
     assert where(world, "db") == home
     assert systemctl(world, home, "stop", "db").status == 0
     assert systemctl(world, home, "start", "db").status == 0
     reunite(world)
 
 
-def test_a_cut_link_costs_the_one_that_has_less_to_lose(world: World) -> None:
+def test_a_cut_link_fences_the_voter_with_fewer_grants(world: World) -> None:
     home = where(world, "db")
     world.network.isolate(lambda name: name == "a", tuple(world.machines))
     becomes(world, lambda: voters(world) == (home,), "it goes on alone")
@@ -91,7 +91,7 @@ def test_a_cut_link_costs_the_one_that_has_less_to_lose(world: World) -> None:
     assert where(world, "db") == home
 
 
-def test_who_has_booted_alone_waits_and_says_for_whom(world: World) -> None:
+def test_a_voter_that_boots_alone_waits_and_names_its_partner(world: World) -> None:
     for machine in world.machines.values():
         machine.power_cut()
     world.run(SEC)
@@ -114,7 +114,7 @@ def test_a_departure_is_no_tie(world: World, verb: str) -> None:
     assert not said(world[other(home)], MessageId.NODE_FENCED)
 
 
-def test_when_the_device_fails_what_runs_goes_on_and_an_administrator_decides() -> None:
+def test_when_the_device_fails_units_keep_running_and_an_administrator_decides() -> None:
     world = pair()
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
     home = where(world, "db")
@@ -143,7 +143,7 @@ def test_a_paused_pair_fences_nobody_and_an_administrator_decides(world: World) 
     reunite(world)
 
 
-def test_a_word_about_a_node_that_comes_back_is_void(world: World) -> None:
+def test_confirm_off_is_void_when_the_node_comes_back(world: World) -> None:
     home = where(world, "db")
     gone = NodeName(other(home))
     world[home].devices[gone] = "hangs"

@@ -188,23 +188,23 @@ def counts_a_silent_node_as_stopped(patch: Patch) -> None:
 
 def answers_leases_unconfirmed(patch: Patch) -> None:
     def confirm(self: Lease) -> None:
-        asking, self._asking = self._asking, []
-        for peer, nonce in asking:
-            self._answered[peer] = self._view.now
+        queued, self._queued = self._queued, []
+        for peer, nonce in queued:
+            self._replied_at[peer] = self._view.now
             if peer == self._view.me:
-                self.hear_reply(LeaseReply(nonce=nonce))
+                self.receive_reply(LeaseReply(nonce=nonce))
             else:
                 self._view.outbox.send(peer, LeaseReply(nonce=nonce))
 
-    patch.setattr(Lease, "_ask_for_confirmation", confirm)
+    patch.setattr(Lease, "_start_round", confirm)
 
 
 def counts_leases_from_the_answer(patch: Patch) -> None:
-    def hear(self: Lease, message: LeaseReply) -> bool:
+    def receive(self: Lease, message: LeaseReply) -> bool:
         self._base = self._view.now
         return True
 
-    patch.setattr(Lease, "hear_reply", hear)
+    patch.setattr(Lease, "receive_reply", receive)
 
 
 def arms_no_watchdog(patch: Patch) -> None:
@@ -213,7 +213,7 @@ def arms_no_watchdog(patch: Patch) -> None:
 
 
 def pings_a_watchdog_that_does_not_cover_the_lease(patch: Patch) -> None:
-    """A fuse that was lit just now burns longer than a lease that is older."""
+    """A watchdog that has just been armed fires later than an older lease expires."""
     patch.setattr(WatchdogControl, "_covers_lease", True)
 
 

@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the leader owes the cluster: plans, the voters, and the word on who is lost.
+"""The leader's tasks: it proposes plans, chooses the voters, and proposes the entries that depend on time.
 
-Everything it decides goes through the log; a leader that is none any more can at worst propose a plan that
-is void.
+Every decision goes through the log, so a deposed leader can at worst propose a plan that is refused.
 
-What is over after a while: failures, the wait for a node that was shut down, units that nobody needs.
-
-No clock is in the log, so the leader says it by its own, counting from when it first knew of the matter. A
-new leader counts anew.
+Three things expire: fail counts, the wait for a node that was shut down, and units that are no longer
+needed. The log has no clock, so the leader measures these times itself, from when it first saw the
+condition. A new leader starts again from zero.
 """
 
 from collections.abc import Callable, Iterator
@@ -26,60 +24,60 @@ from synod.model.transaction import is_needed
 from synod.planner.units.plan import concerned, plan
 
 UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""How long a unit may be up before something that needs it is: that may still wait for others."""
+"""How long a unit may be up and unneeded: the unit that needs it may still wait for other units."""
 
-Word = ForgetFailures | GiveUpWaiting | SetDesired
-"""What the leader says when the time is up; void when the matter is another one by then."""
+TimedCommand = ForgetFailures | GiveUpWaiting | SetDesired
+"""A command that the leader proposes after a timeout. It has no effect if its condition has changed."""
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""Between two looks at members and expiries, while one is open; nothing urgent waits for it."""
+"""The interval between checks of members and timeouts, while any is pending. Nothing urgent waits for it."""
 VOTERS_AUTOMATIC_MAX: Final = 5
-"""Voters that a cluster gives itself: two losses are survived, and commits stay fast."""
+"""The most voters that are chosen automatically: two may be lost, and commits stay fast."""
 CATCH_UP_ENTRIES: Final = 64
-"""How far a learner may lag behind when it is promoted (dissertation, section 4.2.1)."""
+"""How far a learner may lag behind when it is promoted (Raft dissertation, section 4.2.1)."""
 
 ChangeMembers = Callable[[Operation, NodeName], None]
 
 
 class Expiry:
-    """Counts for one leader, in one term."""
+    """The timeouts of one leader in one term."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._since: dict[Word, Usec] = {}
-        self._spans: dict[Word, int] = {}
-        self._said: dict[Word, None] = {}
-        self._looked_at = -1
-        """Up to which entry of the log all units were looked at: only an entry gives reason to."""
+        self._since: dict[TimedCommand, Usec] = {}
+        self._timeouts: dict[TimedCommand, int] = {}
+        self._proposed: dict[TimedCommand, None] = {}
+        self._scanned_at = -1
+        """The log index at which the rows were last scanned. Only a new entry can change the result."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether no time was running at the last look."""
+        """Whether no timeout was running at the last reconcile()."""
         return not self._since
 
     def reconcile(self) -> None:
-        """Say what is due."""
+        """Propose the commands whose timeouts have passed."""
         state, now = self._view.state, self._view.now
-        if self._looked_at != state.applied:
-            self._looked_at = state.applied
-            self._spans = dict(word for row in state.rows.values() for word in self._find(row))
-            self._since = {word: self._since.get(word, now) for word in self._spans}
-        for word, since in self._since.items():
-            if since + self._spans[word] <= now and word not in self._said:
-                self._say(word)
+        if self._scanned_at != state.applied:
+            self._scanned_at = state.applied
+            self._timeouts = dict(command for row in state.rows.values() for command in self._find(row))
+            self._since = {command: self._since.get(command, now) for command in self._timeouts}
+        for command, since in self._since.items():
+            if since + self._timeouts[command] <= now and command not in self._proposed:
+                self._propose(command)
 
-    def _say(self, word: Word) -> None:
-        self._said[word] = None
-        self._proposals.put(word, lambda _: self._said.pop(word, None))
+    def _propose(self, command: TimedCommand) -> None:
+        self._proposed[command] = None
+        self._proposals.put(command, lambda _: self._proposed.pop(command, None))
 
-    def _find(self, row: Row) -> Iterator[tuple[Word, int]]:
-        """Yield what will have to be said of a unit, and after how many microseconds."""
+    def _find(self, row: Row) -> Iterator[tuple[TimedCommand, int]]:
+        """Yield the commands that a unit's row will need, each with its timeout in microseconds."""
         spec = row.spec
         if spec is None:
             return
         for node, fail_count in row.fail_counts.items():
-            word = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
-            yield word, spec.failure_expire_usec
+            command = ForgetFailures(unit=row.unit, node=node, count=fail_count.count)
+            yield command, spec.failure_expire_usec
         if row.awaited is not None and spec.shutdown_wait_usec is not None:
             yield GiveUpWaiting(unit=row.unit, node=row.awaited), spec.shutdown_wait_usec
         has_been_up = row.is_seen_up or (spec.is_exclusive and row.has_been_up)
@@ -93,7 +91,7 @@ class Expiry:
 
 
 class LeaderTasks:
-    """Work of a node while it leads."""
+    """The work that a node does while it is the leader."""
 
     def __init__(self, view: NodeView, proposals: Proposals, change: ChangeMembers) -> None:
         self._view = view
@@ -102,12 +100,12 @@ class LeaderTasks:
         self._unplanned: dict[UnitName, None] = {}
         self._is_planning = False
         self._check_at: Usec | None = None
-        """None while there is nothing to look after, until the next entry."""
+        """The time of the next check; None if nothing needs a check before the next entry."""
         self._expiry = Expiry(view, proposals)
 
     @property
     def deadline(self) -> Usec | None:
-        """When to look again."""
+        """The time of the next check; None unless this node is the leader."""
         return self._check_at if self._view.is_leading else None
 
     def became_leader(self) -> None:
@@ -117,7 +115,7 @@ class LeaderTasks:
         self._check_at = self._view.now
 
     def note(self, change: Change) -> None:
-        """Note what an applied entry touched."""
+        """Mark the units that an applied entry changed for planning."""
         if not self._view.is_leading:
             return
         if self._check_at is None:
@@ -125,7 +123,7 @@ class LeaderTasks:
         self._unplanned |= dict.fromkeys(self._view.state.rows if change.nodes else change.units)
 
     def plan(self) -> None:
-        """Propose what follows from the state; one plan at a time."""
+        """Propose a plan for the marked units, unless an earlier plan is still unsettled."""
         if not self._view.is_leading or self._is_planning or not self._unplanned:
             return
         units, self._unplanned = self._unplanned, {}
@@ -144,13 +142,13 @@ class LeaderTasks:
     def tick(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
     ) -> None:
-        """Look at members and expiries when it is time."""
+        """Check the members and the timeouts, if it is time."""
         if not self._view.is_leading or self._check_at is None or self._check_at > self._view.now:
             return
         self._expiry.reconcile()
         self._match_members(voters, learners, lag)
-        is_calm = self._expiry.is_idle and self._are_members_matched(voters, learners)
-        self._check_at = None if is_calm else Usec(self._view.now + CHECK_USEC)
+        is_done = self._expiry.is_idle and self._are_members_matched(voters, learners)
+        self._check_at = None if is_done else Usec(self._view.now + CHECK_USEC)
 
     def _are_members_matched(self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...]) -> bool:
         present = {name for name, node in self._view.state.nodes.items() if node.state is not NodeState.LEFT}
@@ -161,16 +159,16 @@ class LeaderTasks:
     def _match_members(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
     ) -> None:
-        """Bring the log's members in line with the cluster's nodes, one server at a time.
+        """Make the log's members match the cluster's nodes, one change at a time.
 
-        Who leads without voters leads where others than the nodes keep the log.
+        An external log has no voters among the nodes, and needs no changes.
         """
         if not voters:
             return None
         nodes = self._view.state.nodes
         for name in (*voters, *learners):
-            is_heard = name == self._view.me or name in self._view.connected
-            if name not in nodes or (nodes[name].state is NodeState.LEFT and not is_heard):
+            is_connected = name == self._view.me or name in self._view.connected
+            if name not in nodes or (nodes[name].state is NodeState.LEFT and not is_connected):
                 return self._change(Operation.REMOVE, name)
         for name, node in nodes.items():
             if name not in voters and name not in learners and node.state is not NodeState.LEFT:
@@ -185,29 +183,30 @@ class LeaderTasks:
         return None
 
     def desired_voters(self, voters: tuple[NodeName, ...]) -> list[NodeName]:
-        """Choose who should vote: an odd number, present voters first, so that nothing changes without need.
+        """Choose an odd number of voters. Current voters come first, to avoid needless changes.
 
-        Two nodes have one voter: with two, the loss of either would stop both (safety rule 7.4), unless each
-        can prove that the other is off (tiebreak.py). A witness votes where it makes the number odd, and
-        never alone.
+        Two nodes have one voter, because with two the loss of either would stop both (docs/safety.md, 7.4).
+        The exception is a pair that can fence each other (fencing/two_node.py). A witness votes if it makes
+        the number odd, and never alone.
         """
         nodes = {
             name: node
             for name, node in self._view.state.nodes.items()
             if node.role is not RequestedRole.SATELLITE and node.state is not NodeState.LEFT
         }
-        firm = [name for name, node in nodes.items() if node.role is RequestedRole.VOTER]
-        ranked = sorted(nodes, key=lambda name: (name not in firm, name not in voters, name))
+        requested = [name for name, node in nodes.items() if node.role is RequestedRole.VOTER]
+        ranked = sorted(nodes, key=lambda name: (name not in requested, name not in voters, name))
         witnesses = [name for name in ranked if nodes[name].role is RequestedRole.WITNESS]
-        chosen = [name for name in ranked if name not in witnesses][: max(VOTERS_AUTOMATIC_MAX, len(firm))]
+        limit = max(VOTERS_AUTOMATIC_MAX, len(requested))
+        chosen = [name for name in ranked if name not in witnesses][:limit]
         if (len(chosen) + len(witnesses)) % 2:
             return [*chosen, *witnesses]
-        if len(chosen) == PAIR and not witnesses and self._are_tied(*chosen):
+        if len(chosen) == PAIR and not witnesses and self._can_fence_each_other(*chosen):
             present = [name for name in chosen if nodes[name].state is NodeState.ONLINE]
             return present or chosen[:1]
         return [*chosen, *witnesses[:-1]] if witnesses else chosen[:-1]
 
-    def _are_tied(self, one: NodeName, other: NodeName) -> bool:
+    def _can_fence_each_other(self, first: NodeName, second: NodeName) -> bool:
         """Whether each of two nodes has a fence device for the other."""
         nodes = self._view.state.nodes
-        return one in nodes[other].fences and other in nodes[one].fences
+        return first in nodes[second].fences and second in nodes[first].fences

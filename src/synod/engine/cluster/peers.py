@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Streams: whom this node keeps one to."""
+"""Keeps a stream to every member, and records which peers are connected or reachable through a relay."""
 
 from collections.abc import Iterable
 
@@ -49,17 +49,17 @@ class Peers:
             self.remove_detour(node, peer)
 
     def replayed(self) -> None:
-        """Ask for every stream anew, and for none that only the past knew: now the state is today's."""
+        """After the replay of the log: request every stream again, and drop those to former members."""
         past = tuple(self._links)
         self._links.clear()
         self.reconcile()
         self._drop(name for name in past if name not in self._links)
 
     def reconcile(self) -> None:
-        """Keep a stream to every member; one that has left is heard out, so that it learns that it has.
+        """Keep a stream to every member. A node that has left keeps its stream, to learn of the commit.
 
-        A replay of the log only adds: a member may be gone for a while, or have an old certificate, and to
-        act on that could cut this node off from the leader, so that the replay would never end.
+        During a replay, streams are only added. An old entry may remove a member or name an old certificate.
+        Acting on it could disconnect this node from the leader, and then the replay would never end.
         """
         view = self._view
         members = {

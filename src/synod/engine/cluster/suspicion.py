@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Hearsay: what gossip thinks of the peers, and whether this node may trust its own ears.
+"""The results of gossip (SWIM) about each peer, and whether this node's own observations are reliable.
 
-Decides what counts as a contradiction to a silence. Refuses to prove anything: a suspicion is shown, and
-takes back what was said in somebody's favour, but nobody is lost, fenced or succeeded because of it (safety
-section 1 lists the proofs). It can only make this node wait, and never longer than a lease.
+Nothing here is proof (docs/safety.md, section 1): no node is declared lost, fenced or replaced because of a
+suspicion. A suspicion is shown to administrators, and cancels the peer's last answer to a probe. Such an
+answer only makes the failure detector wait, and for no longer than a lease.
 """
 
 from dataclasses import dataclass
@@ -16,15 +16,15 @@ from synod.engine.protocol import events
 from synod.gossip import effects
 from synod.gossip.members import Status
 
-BLIND_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""After this node stood still, or its link was down: longer than a stream takes to fall silent."""
+UNRELIABLE_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""How long observations are unreliable after a stall or a link change; exceeds the heartbeat timeout."""
 
 VERSION: Final = "version"
-"""Fact of every node: the version of its agent."""
+"""The fact that holds the version of a node's agent."""
 OS: Final = "os"
-"""Its distribution, with the version of that."""
+"""The fact that holds a node's distribution and its version."""
 KERNEL: Final = "kernel"
-"""The release of its kernel."""
+"""The fact that holds a node's kernel release."""
 
 Event = (
     events.PeerStatusChanged
@@ -37,14 +37,14 @@ Event = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Suspicion:
-    """What is thought of a peer that seems not to be well."""
+    """The status of a suspect or faulty peer, and the nodes that suspect it."""
 
     status: Status
     accusers: tuple[NodeName, ...]
 
 
 def event_of(effect: effects.Effect) -> events.Event | None:
-    """Return what the node has to know of an effect of gossip; the rest is the host's business."""
+    """Translate an effect of gossip into an event for the node; None if only the host needs it."""
     match effect:
         case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
             return events.PeerStatusChanged(peer=peer, status=status, accusers=accusers)
@@ -59,58 +59,59 @@ def event_of(effect: effects.Effect) -> events.Event | None:
 
 
 class Suspicions:
-    """The latest word on each peer."""
+    """The latest results of gossip for each peer."""
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
-        self._thoughts: dict[NodeName, Suspicion] = {}
+        self._suspicions: dict[NodeName, Suspicion] = {}
         self._probe_answered_at: dict[NodeName, Usec] = {}
         self._facts: dict[NodeName, dict[str, str]] = {}
         self._is_link_up = True
-        self._blind_until = Usec(0)
+        self._unreliable_until = Usec(0)
 
     def take(self, event: Event) -> None:
-        """Note a word."""
+        """Record an event from gossip or from the link monitor."""
         match event:
             case events.PeerStatusChanged(peer=peer, status=status, accusers=accusers):
-                self._thoughts.pop(peer, None)
+                self._suspicions.pop(peer, None)
                 if status in (Status.SUSPECT, Status.FAULTY):
-                    self._thoughts[peer] = Suspicion(status=status, accusers=accusers)
+                    self._suspicions[peer] = Suspicion(status=status, accusers=accusers)
                     self._probe_answered_at.pop(peer, None)
             case events.PeerAnsweredProbe(peer=peer):
                 self._probe_answered_at[peer] = self._view.now
             case events.PeerFacts(peer=peer, facts=facts):
                 self._facts[peer] = dict(facts)
             case events.NodeStalled():
-                self._blind_until = Usec(self._view.now + BLIND_USEC)
+                self._unreliable_until = Usec(self._view.now + UNRELIABLE_USEC)
             case events.OwnLinkChanged(is_up=is_up):
                 self._is_link_up = is_up
-                self._blind_until = Usec(self._view.now + BLIND_USEC)
+                self._unreliable_until = Usec(self._view.now + UNRELIABLE_USEC)
 
     def forget(self, peer: NodeName) -> None:
-        """Forget who is no member any more: one of the same name is another node."""
-        for known in (self._thoughts, self._probe_answered_at, self._facts):
+        """Forget a former member. A later member with the same name is another node."""
+        for known in (self._suspicions, self._probe_answered_at, self._facts):
             known.pop(peer, None)
 
     @property
     def deadline(self) -> Usec | None:
-        """When this node may trust its ears again."""
-        return self._blind_until if self._is_link_up and self._blind_until > self._view.now else None
+        """When this node's observations become reliable again; None if they are, or if its link is down."""
+        until = self._unreliable_until
+        return until if self._is_link_up and until > self._view.now else None
 
     @property
-    def is_blind(self) -> bool:
-        """Whether this node would hear nobody, whoever lives: then it accuses nobody."""
-        return not self._is_link_up or self._blind_until > self._view.now
+    def is_unreliable(self) -> bool:
+        """Whether this node may miss live peers because of its own link or a stall."""
+        return not self._is_link_up or self._unreliable_until > self._view.now
 
     def has_answered_probe(self, peer: NodeName, since: Usec) -> bool:
-        """Whether a peer has answered since a moment, and nobody has missed it after that."""
+        """Whether a peer has answered a probe at ``since`` or later, and was not suspected afterwards."""
         return self._probe_answered_at.get(peer, Usec(-1)) >= since
 
     def accusers(self, peer: NodeName) -> tuple[NodeName, ...]:
-        """Return who suspects a peer; nobody when it is thought to be well."""
-        thought = self._thoughts.get(peer)
-        return () if thought is None else thought.accusers
+        """Return the nodes that suspect a peer; empty if it is considered alive."""
+        suspicion = self._suspicions.get(peer)
+        return () if suspicion is None else suspicion.accusers
 
     def fact(self, peer: NodeName, name: str) -> str:
-        """Return what a node says of itself; empty when it has not said it."""
+        """Return a fact that a node has published about itself, or an empty string."""
         return self._facts.get(peer, {}).get(name, "")

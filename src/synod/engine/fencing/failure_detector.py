@@ -1,19 +1,27 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The vigil: who is silent, who is lost, and what proves that a lost node runs nothing (safety rule 2).
+"""The failure detector: the leader declares nodes lost, and obtains proof that they run nothing.
 
-Losing a node is an opinion; it only ends its leases. Its grants move on proof alone: a fence device that
-confirms, or the end of a lease with a fuse. A stream that was *reset* shows a machine that lives, whose
-agent is probably being restarted; a stream that fell *silent* shows nothing, and counts at once when nobody
-else hears the node. A node whose lease has run out is lost whoever hears it: its units have stopped. Before
-that, a leader that does not hear a node gives way to a voter that does.
+Declaring a node lost is only an opinion, and only ends the renewal of its lease. Its grants move on proof
+(docs/safety.md, sections 1 and 2): a fence device has confirmed, or its lease has expired and it has a
+watchdog.
 
-Two things contradict a silence: a peer that hears the node on its stream, for as long as it does; and an
-answer of the node to a datagram, by whichever way, for as long as a lease, unless gossip misses it again. A
-leader that stood still lately, or whose own link is down, concludes nothing from any silence. One that
-hears less than half of the others would lead no more if the nodes voted; where they do not, it offers the
-office to those that it does not hear before it calls them lost. Where they do, it concludes nothing from a
-silence until a majority has confirmed its office since. One that has heard nobody for a while gives the
-others as long to come back as after a reset stream.
+A node is lost when:
+
+- its stream had a heartbeat timeout, and no other peer is connected to it;
+- its stream was reset and is not back after RESET_USEC. A reset shows that the machine is alive, and its
+  agent is probably restarting;
+- it has a watchdog and its lease has expired, whoever is connected to it: its units have stopped. Before
+  that happens, a leader that cannot reach the node transfers the leadership to a voter that can.
+
+The first two conclusions are postponed:
+
+- while a peer is connected to the node;
+- for one lease after the loss if the node has answered a gossip probe, unless gossip suspects it again;
+- while the leader's own link is down, and shortly after that or after the leader was stalled;
+- until a majority of the voters has confirmed the leader since the loss. With an external log no node votes,
+  so a leader that reaches less than half of the other nodes first offers the leadership to those it cannot
+  reach;
+- for RESET_USEC after the leader, having had no stream at all, got its first stream back.
 """
 
 from collections.abc import Callable
@@ -33,42 +41,42 @@ from synod.model.commands import NodeState, Proof, SetNode
 from synod.model.rows import NodeRow
 
 RESET_USEC: Final = Usec(3 * USEC_PER_SEC)
-"""After a reset stream: longer than an agent's restart."""
+"""The wait after a stream was reset; longer than a restart of the agent."""
 SILENT_USEC: Final = Usec(100 * USEC_PER_MSEC)
-"""After a stream that fell silent: until the others have said whether they hear the node."""
+"""After a heartbeat timeout: the time for the peers to report whether they are connected to the node."""
 MISSED_USEC: Final = Usec(300 * USEC_PER_MSEC)
-"""After a stream that fell silent: until all have missed a node that is dead, whenever it last spoke."""
-ANSWER_USEC: Final = Usec(50 * USEC_PER_MSEC)
-"""After a stream that fell silent: until a node that lives has answered a datagram, by whichever way."""
-GIVE_WAY_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""Between two attempts to give way."""
+"""After a heartbeat timeout: the time until every peer has noticed that a node is dead."""
+PROBE_USEC: Final = Usec(50 * USEC_PER_MSEC)
+"""After a heartbeat timeout: the time for a live node to answer a direct or indirect probe."""
+TRANSFER_USEC: Final = Usec(1 * USEC_PER_SEC)
+"""The interval between two attempts to transfer the leadership."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Loss:
-    """Since when this node does not hear another one, and how that began."""
+    """When this node lost its stream to a peer, and whether by a heartbeat timeout or by a reset."""
 
     since: Usec
     is_silent: bool
 
     @property
-    def news_at(self) -> Usec:
-        """When the others have certainly said whether they hear it."""
+    def reported_at(self) -> Usec:
+        """When all peers have reported whether they are connected to the node."""
         return Usec(self.since + SILENT_USEC)
 
     @property
     def missed_at(self) -> Usec:
-        """When nobody hears it any more, if it is dead."""
+        """When no peer is connected to the node any more, if it is dead."""
         return Usec(self.since + MISSED_USEC)
 
     @property
-    def timeout_usec(self) -> Usec:
-        """Until when nothing is concluded although nobody hears it."""
-        return Usec(self.since + (ANSWER_USEC if self.is_silent else RESET_USEC))
+    def not_before(self) -> Usec:
+        """The earliest time at which the node may be declared lost."""
+        return Usec(self.since + (PROBE_USEC if self.is_silent else RESET_USEC))
 
 
 class FailureDetector:
-    """Every node listens; the leader draws the conclusions."""
+    """Every node reports its connections to its peers. Only the leader declares nodes lost."""
 
     def __init__(
         self,
@@ -90,135 +98,135 @@ class FailureDetector:
         self._offer_to = offer_to
         self._has_voters = has_voters
         self._offered: dict[NodeName, Usec] = {}
-        """Who could have led since this node ceased to hear it, and from when on."""
-        self._gave_way_at = Usec(-GIVE_WAY_USEC)
+        """The unreachable nodes to which the leadership was offered, and when."""
+        self._transferred_at = Usec(-TRANSFER_USEC)
         self._losses: dict[NodeName, _Loss] = {}
-        self._heard_by: dict[NodeName, dict[NodeName, None]] = {}
-        """Whom each peer has said that it hears; one that is missing has not said anything on its stream."""
-        self._telling: dict[NodeName, int] = {}
-        """Nodes whose loss is on its way into the log, and by which proposal."""
+        self._peers_of: dict[NodeName, dict[NodeName, None]] = {}
+        """The nodes to which each peer is connected. A peer that has not reported yet has no entry."""
+        self._proposed: dict[NodeName, int] = {}
+        """The nodes that are proposed as lost, each with the number of the proposal."""
         self._alone_until = Usec(-RESET_USEC)
         """When this node last got a stream while it had none."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When to look again at a silent node."""
+        """When a conclusion may change; None unless this node is the leader."""
         if not self._view.is_leading:
             return None
-        marks = [self._lease.ends_at(name) for name in self._view.state.nodes]
-        marks.extend(self._fencing.deadline)
-        marks.append(Usec(self._alone_until + RESET_USEC))
+        deadlines = [self._lease.expires_at(name) for name in self._view.state.nodes]
+        deadlines.extend(self._fencing.deadline)
+        deadlines.append(Usec(self._alone_until + RESET_USEC))
         for name in self._losses:
-            marks.extend(self.marks(name))
-        marks += [Usec(since + GIVE_WAY_USEC) for since in self._offered.values()]
+            deadlines.extend(self.deadlines(name))
+        deadlines += [Usec(since + TRANSFER_USEC) for since in self._offered.values()]
         first: Usec | None = None
-        for mark in marks:
-            if mark is not None and mark > self._view.now:
-                first = sooner(first, mark)
+        for moment in deadlines:
+            if moment is not None and moment > self._view.now:
+                first = sooner(first, moment)
         return first
 
-    def marks(self, name: NodeName) -> list[Usec]:
-        """Say when silence() may come to another conclusion about a node that is not heard."""
+    def deadlines(self, name: NodeName) -> list[Usec]:
+        """Return the times at which loss_reason() may change its result for a disconnected node."""
         loss = self._loss(name)
-        marks = [loss.news_at, loss.missed_at, loss.timeout_usec, self._timeout_usec(name, loss)]
-        return marks if self._suspicions.deadline is None else [*marks, self._suspicions.deadline]
+        deadlines = [loss.reported_at, loss.missed_at, loss.not_before, self._lost_not_before(name, loss)]
+        return deadlines if self._suspicions.deadline is None else [*deadlines, self._suspicions.deadline]
 
     def lost_at(self, name: NodeName) -> Usec:
-        """Say since when a node is not heard."""
+        """Return when the stream to a node ended."""
         return self._loss(name).since
 
     def _loss(self, name: NodeName) -> _Loss:
-        """Return how a node was lost; one that was never heard counts as reset when first asked for."""
+        """Return how a node's stream ended. A node that was never connected counts as reset now."""
         return self._losses.setdefault(name, _Loss(self._view.now, is_silent=False))
 
-    # Hearing
+    # Connections
 
-    def lost(self, peer: NodeName, *, is_silent: bool) -> None:
-        """Note that the stream to a peer is gone, and tell the others."""
+    def disconnected(self, peer: NodeName, *, is_silent: bool) -> None:
+        """Record that the stream to a peer has ended, and report that to the other peers."""
         self._losses[peer] = _Loss(self._view.now, is_silent)
-        self._heard_by.pop(peer, None)
-        self._say(peer, is_heard=False)
+        self._peers_of.pop(peer, None)
+        self._report(peer, is_heard=False)
         if self._view.is_leading and is_silent:
-            self._lease.hurry()  # which asks whether a majority is left
+            self._lease.renew_now()  # the confirmation round shows whether a majority is left
 
-    def heard(self, peer: NodeName) -> None:
-        """Note a stream to a peer; tell it whom this node hears, and the others that the peer is heard."""
+    def connected(self, peer: NodeName) -> None:
+        """Record a new stream. Report this node's connections to the peer, and the peer to the others."""
         if len(self._view.connected) == 1:
             self._alone_until = self._view.now
         self._losses.pop(peer, None)
         self._offered.pop(peer, None)
         self._fencing.forget(peer)
-        self._heard_by.pop(peer, None)
+        self._peers_of.pop(peer, None)
         for node in self._view.connected:
             if node != peer:
                 self._view.outbox.send(peer, Reachability(node=node, is_heard=True))
-        self._say(peer, is_heard=True)
+        self._report(peer, is_heard=True)
 
-    def _say(self, node: NodeName, *, is_heard: bool) -> None:
+    def _report(self, node: NodeName, *, is_heard: bool) -> None:
         for peer in self._view.connected:
             if peer != node:
                 self._view.outbox.send(peer, Reachability(node=node, is_heard=is_heard))
 
-    def hear(self, peer: NodeName, message: Reachability) -> None:
-        """Take what a peer says of another."""
-        heard = self._heard_by.setdefault(peer, {})
+    def receive(self, peer: NodeName, message: Reachability) -> None:
+        """Record a peer's report about its connection to another node."""
+        reached = self._peers_of.setdefault(peer, {})
         if message.is_heard:
-            heard[message.node] = None
+            reached[message.node] = None
         else:
-            heard.pop(message.node, None)
+            reached.pop(message.node, None)
 
     def connected_peers(self, node: NodeName) -> list[NodeName]:
-        """List the peers that say that they hear a node."""
+        """List the peers that report a connection to a node."""
         return [
-            peer for peer in self._view.connected if peer != node and node in self._heard_by.get(peer, {})
+            peer for peer in self._view.connected if peer != node and node in self._peers_of.get(peer, {})
         ]
 
-    def _is_heard_by_others(self, node: NodeName) -> bool:
+    def _is_connected_to_others(self, node: NodeName) -> bool:
         return bool(self.connected_peers(node))
 
-    def _is_unsure(self, node: NodeName) -> bool:
-        """Whether somebody may hear it who has not said so yet."""
-        return any(peer not in self._heard_by for peer in self._view.connected if peer != node)
+    def _lacks_reports(self, node: NodeName) -> bool:
+        """Whether a peer has not reported yet, and so may be connected to the node."""
+        return any(peer not in self._peers_of for peer in self._view.connected if peer != node)
 
     # Conclusions
 
     def step_down(self) -> None:
         """Withdraw the proposals that declare nodes lost: this node may have been the isolated node."""
-        for number in list(self._telling.values()):
+        for number in list(self._proposed.values()):
             self._proposals.withdraw(number)
 
     def reconcile(self) -> None:
-        """Draw the conclusions that are due, while this node leads."""
+        """On the leader: declare nodes lost, and obtain proof for lost nodes that may run units."""
         if not self._view.is_leading:
             return
         for name, row in self._view.state.nodes.items():
             if name == self._view.me:
                 continue
             if row.state is NodeState.ONLINE:
-                self._start_check(name, row)
+                self._check_online(name, row)
             elif row.state in (NodeState.LOST, NodeState.LEAVING) and self._may_run_something(name, row):
                 self._prove(name, row)
 
-    def _start_check(self, name: NodeName, row: NodeRow) -> None:
+    def _check_online(self, name: NodeName, row: NodeRow) -> None:
         reason = self._reason(name, row)
-        if not reason or name in self._telling or (self._hears_few and self._offer(name)):
+        if not reason or name in self._proposed or (self._reaches_few and self._offer(name)):
             return
         self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
-        # One that was withdrawn may be in the log: a second would void the proofs that name the first.
+        # A withdrawn proposal may be in the log. Without `since`, a second entry would void its proofs.
         command = SetNode(node=name, state=NodeState.LOST, since=row.since)
-        self._telling[name] = self._proposals.put(command, lambda _: self._telling.pop(name, None))
+        self._proposed[name] = self._proposals.put(command, lambda _: self._proposed.pop(name, None))
 
     @property
-    def _hears_few(self) -> bool:
-        """Whether this node may be the one that is cut off; of two nodes nobody can tell."""
+    def _reaches_few(self) -> bool:
+        """Whether this node may be the isolated node. With only two nodes that cannot be decided."""
         nodes = self._view.state.nodes.items()
         others = [name for name, row in nodes if row.state is NodeState.ONLINE and name != self._view.me]
-        heard = sum(name in self._view.connected for name in others)
-        return len(others) > 1 and 2 * heard < len(others)
+        reached = sum(name in self._view.connected for name in others)
+        return len(others) > 1 and 2 * reached < len(others)
 
     def _offer(self, name: NodeName) -> bool:
-        """Let a node lead that is not heard; return whether one may still take the office."""
-        if any(since + GIVE_WAY_USEC > self._view.now for since in self._offered.values()):
+        """Offer the leadership to an unreachable node; return whether any offer is still open."""
+        if any(since + TRANSFER_USEC > self._view.now for since in self._offered.values()):
             return True
         if name in self._view.connected or name in self._offered or not self._offer_to(name):
             return False
@@ -226,68 +234,72 @@ class FailureDetector:
         return True
 
     def _reason(self, name: NodeName, row: NodeRow) -> str:
-        """Say why a node counts as lost; empty when it does not."""
-        if row.has_watchdog and self._lease.is_over(name):
+        """Return why a node counts as lost, or an empty string."""
+        if row.has_watchdog and self._lease.has_expired(name):
             return "its lease has run out"
         if name in self._view.connected:
             return ""
-        if self._is_heard_by_others(name) and self._is_only_out_of_reach(name):
-            self._give_way(name)
-        if self._has_voters() and self._lease.led_at < self._loss(name).since:
-            return ""  # it may be cut off itself: its entry would be committed when all are back
+        if self._is_connected_to_others(name) and self._is_only_out_of_reach(name):
+            self._transfer_leadership(name)
+        if self._has_voters() and self._lease.last_round_at < self._loss(name).since:
+            return ""  # this node may be isolated; the entry would be committed after the partition heals
         if self._loss(name).since < self._alone_until and self._view.now < self._alone_until + RESET_USEC:
             return ""  # the whole network may have been down, and streams come back one after the other
-        return self.silence(name)
+        return self.loss_reason(name)
 
     def _is_only_out_of_reach(self, name: NodeName) -> bool:
-        """Whether who hears a node has not just failed to notice yet: a new leader counts leases anew."""
+        """Whether the peers that report a connection to a node have had time to notice its death.
+
+        A needless transfer of the leadership delays the takeover, because a new leader counts leases anew.
+        """
         loss = self._loss(name)
         is_alive = self._suspicions.has_answered_probe(name, loss.since)
-        return (loss.news_at if is_alive else loss.missed_at) <= self._view.now
+        return (loss.reported_at if is_alive else loss.missed_at) <= self._view.now
 
-    def silence(self, name: NodeName) -> str:
-        """Say why a node that is not heard counts as gone; empty when it may still be there."""
+    def loss_reason(self, name: NodeName) -> str:
+        """Return why a disconnected node counts as lost, or an empty string if it may still be alive."""
         loss = self._loss(name)
-        if self._is_heard_by_others(name):
+        if self._is_connected_to_others(name):
             return ""
-        if self._suspicions.is_blind or self._timeout_usec(name, loss) > self._view.now:
+        if self._suspicions.is_unreliable or self._lost_not_before(name, loss) > self._view.now:
             return ""
-        if self._is_unsure(name) and loss.news_at > self._view.now:
+        if self._lacks_reports(name) and loss.reported_at > self._view.now:
             return ""
         return "its stream fell silent" if loss.is_silent else "its stream was reset, and it is not back"
 
-    def _timeout_usec(self, name: NodeName, loss: _Loss) -> Usec:
-        """Say until when a loss means nothing; who answers datagrams has a lease's time to come back.
+    def _lost_not_before(self, name: NodeName, loss: _Loss) -> Usec:
+        """Return the earliest time at which a disconnected node may be declared lost.
 
-        Not more: of one that can be told nothing, nothing can be had.
+        A node that answers probes gets the length of its lease to reconnect. It gets no more, because a node
+        without a stream is of no use to the cluster.
         """
         if self._suspicions.has_answered_probe(name, loss.since):
             timing = self._lease.usual.of(self._view.state.nodes.get(name))
-            return max(loss.timeout_usec, Usec(loss.since + timing.lease))
-        return loss.timeout_usec
+            return max(loss.not_before, Usec(loss.since + timing.lease))
+        return loss.not_before
 
-    def _give_way(self, name: NodeName) -> None:
-        """Let a voter lead that hears this node's peers and the missing one as well."""
-        if self._gave_way_at + GIVE_WAY_USEC > self._view.now:
+    def _transfer_leadership(self, name: NodeName) -> None:
+        """Transfer the leadership to a voter that is connected to all peers and to the missing node."""
+        if self._transferred_at + TRANSFER_USEC > self._view.now:
             return
         for peer in self._view.connected:
-            heard = self._heard_by.get(peer, {})
+            reached = self._peers_of.get(peer, {})
             others = (*(other for other in self._view.connected if other != peer), name)
-            if all(other in heard for other in others) and self._hand_over_to(peer):
-                self._gave_way_at = self._view.now
+            if all(other in reached for other in others) and self._hand_over_to(peer):
+                self._transferred_at = self._view.now
                 return
 
     def _may_run_something(self, name: NodeName, node: NodeRow) -> bool:
-        """Whether others wait for the proof that a node runs nothing."""
+        """Whether any unit waits for proof that a node runs nothing."""
         rows = self._view.state.rows.values()
         if any(row.grant_on(name) is not None or name in row.found for row in rows):
             return True
-        return not node.has_watchdog and self._is_in_the_way(name)
+        return not node.has_watchdog and self._blocks_a_start(name)
 
-    def _is_in_the_way(self, name: NodeName) -> bool:
-        """Whether a unit is to start that conflicts with one that may run there without a lease.
+    def _blocks_a_start(self, name: NodeName) -> bool:
+        """Whether a wanted unit conflicts with a per-node unit that may still run on the node.
 
-        A device ends that as well.
+        No lease stops a per-node unit, but a fence device does.
         """
         for unit, others in self._view.state.edges.conflicts.items():
             row = self._view.row(unit)
@@ -297,7 +309,7 @@ class FailureDetector:
         return False
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
-        if row.has_watchdog and row.state is NodeState.LOST and self._lease.is_over(name):
+        if row.has_watchdog and row.state is NodeState.LOST and self._lease.has_expired(name):
             self._fencing.proved(name, row, Proof.LEASE, "its lease and its fuse ran out")
         elif name not in self._view.connected:
-            self._fencing.order(name, row)
+            self._fencing.fence(name, row)

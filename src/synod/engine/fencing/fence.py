@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fence orders: the leader's side, which tries one device after the other, and the side that has the device.
+"""Fence requests: the leader tries one fence device after another, and the node with the device runs it.
 
-A device that confirms is a proof, whenever its answer comes; one that fails or never answers is none. An
-order is for an incarnation: a machine that has booted since is left alone.
+A device's confirmation is proof, however late it arrives. A failure or a timeout proves nothing. Each
+request names an incarnation, so that a machine that has rebooted since is not fenced.
 """
 
 from dataclasses import dataclass, field
@@ -20,13 +20,13 @@ from synod.model.rows import NodeRow
 from synod.model.state import ClusterState
 
 RETRY_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""After every device has failed."""
+"""The pause after every device has failed."""
 ANSWER_USEC: Final = Usec(60 * USEC_PER_SEC)
-"""After which a device that does not answer has failed; slow ones take half a minute."""
+"""The time after which a device without a result has failed. Slow devices take half a minute."""
 
 
 def hint(name: NodeName) -> str:
-    """Say what an administrator can do about a node that nobody can fence."""
+    """Return the advice for an administrator whose node cannot be fenced."""
     return (
         "Its units stay down until it is back, or until you confirm that it has no power: "
         f"synodctl confirm-off {name} --yes"
@@ -34,168 +34,169 @@ def hint(name: NodeName) -> str:
 
 
 @dataclass(slots=True)
-class _Case:
-    """One node that is to be fenced."""
+class _Attempts:
+    """The attempts to fence one node."""
 
     order: int = 0
     fencer: NodeName | None = None
     until: Usec | None = None
-    """While an order is out: when it has failed. Else: when to try again."""
+    """While a request is open, its timeout. Otherwise the time of the next attempt."""
     tried: dict[NodeName, None] = field(default_factory=dict)
-    told: str = ""
-    """The last alarm about it."""
+    alarmed: str = ""
+    """The reason given in the last alarm."""
 
 
 class Fencing:
-    """Both sides of every fence order."""
+    """Sends fence requests, executes those of other nodes, and proposes the proofs."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._cases: dict[NodeName, _Case] = {}
-        self._taken: dict[int, tuple[NodeName, FenceOrder]] = {}
-        self._telling: dict[NodeName, None] = {}
-        """Nodes for which a proof is on its way into the log."""
+        self._attempts: dict[NodeName, _Attempts] = {}
+        self._running: dict[int, tuple[NodeName, FenceOrder]] = {}
+        self._proposed: dict[NodeName, None] = {}
+        """The nodes for which a proof is proposed."""
         self._proved_off: dict[NodeName, None] = {}
-        """Nodes that were proved to be off, and were not heard since."""
+        """The nodes that were proved to be off, and have not connected since."""
         self._count = 0
 
     @property
     def deadline(self) -> list[Usec]:
-        """When to look at the cases again."""
-        return [case.until for case in self._cases.values() if case.until is not None]
+        """The times at which a request times out or is retried."""
+        return [attempts.until for attempts in self._attempts.values() if attempts.until is not None]
 
     # The leader's side
 
-    def order(self, name: NodeName, row: NodeRow) -> None:
-        """See to it that a device is at work, if there is one and no proof is on its way into the log.
+    def fence(self, name: NodeName, row: NodeRow) -> None:
+        """Send a fence request for a node, unless a request is open or a proof is proposed.
 
-        While the cluster is paused nobody is fenced: somebody may be at the cables.
+        No node is fenced while the cluster is paused, because an administrator may be working on the
+        network.
         """
         if self._view.state.is_paused:
-            self._cases.pop(name, None)
+            self._attempts.pop(name, None)
             return
-        if name in self._telling:
+        if name in self._proposed:
             return
-        view, case = self._view, self._cases.setdefault(name, _Case())
-        if case.fencer is not None:
-            is_near = case.fencer == view.me or case.fencer in view.connected
-            if is_near and case.until is not None and case.until > view.now:
+        view, attempts = self._view, self._attempts.setdefault(name, _Attempts())
+        if attempts.fencer is not None:
+            is_reachable = attempts.fencer == view.me or attempts.fencer in view.connected
+            if is_reachable and attempts.until is not None and attempts.until > view.now:
                 return
-            self._failed(name, case, "no answer" if is_near else f"'{case.fencer}' is gone")
-        if case.until is not None and case.until > view.now:
+            self._failed(name, attempts, "no answer" if is_reachable else f"'{attempts.fencer}' is gone")
+        if attempts.until is not None and attempts.until > view.now:
             return
         fencers = _fencers(view.state, name)
-        near = [node for node in fencers if node == view.me or node in view.connected]
-        left = [node for node in near if node not in case.tried]
-        if left:
-            self._send(name, row, case, view.me if view.me in left else left[0])
-        elif case.tried:
-            case.tried.clear()
-            case.until = Usec(view.now + RETRY_USEC)
+        reachable = [node for node in fencers if node == view.me or node in view.connected]
+        untried = [node for node in reachable if node not in attempts.tried]
+        if untried:
+            self._send(name, row, attempts, view.me if view.me in untried else untried[0])
+        elif attempts.tried:
+            attempts.tried.clear()
+            attempts.until = Usec(view.now + RETRY_USEC)
         elif not row.has_watchdog:
             lack = "no node that is here has a device for it" if fencers else "it has no fence device"
-            self._alarm(name, case, f"{lack}, and no fuse")
+            self._alarm(name, attempts, f"{lack}, and no fuse")
 
-    def _send(self, name: NodeName, row: NodeRow, case: _Case, fencer: NodeName) -> None:
+    def _send(self, name: NodeName, row: NodeRow, attempts: _Attempts, fencer: NodeName) -> None:
         self._count += 1
-        case.order, case.fencer = self._count, fencer
-        case.until = Usec(self._view.now + ANSWER_USEC)
-        case.tried[fencer] = None
-        order = FenceOrder(order=case.order, target=name, boot=row.boot)
+        attempts.order, attempts.fencer = self._count, fencer
+        attempts.until = Usec(self._view.now + ANSWER_USEC)
+        attempts.tried[fencer] = None
+        order = FenceOrder(order=attempts.order, target=name, boot=row.boot)
         if fencer == self._view.me:
-            self.take(fencer, order)
+            self.receive_request(fencer, order)
         else:
             self._view.outbox.send(fencer, order)
 
-    def _failed(self, name: NodeName, case: _Case, text: str) -> None:
-        case.fencer = case.until = None
+    def _failed(self, name: NodeName, attempts: _Attempts, text: str) -> None:
+        attempts.fencer = attempts.until = None
         self._view.outbox.report(
             MessageId.FENCING_FAILED, PRIORITY_ERROR, f"Fencing '{name}' failed, retrying: {text}."
         )
-        self._alarm(name, case, text)
+        self._alarm(name, attempts, text)
 
-    def _alarm(self, name: NodeName, case: _Case, text: str) -> None:
-        """Tell all nodes, and whoever asks them, why a node's units stay down; each reason once."""
-        if case.told == text:
+    def _alarm(self, name: NodeName, attempts: _Attempts, text: str) -> None:
+        """Raise an alarm that explains why a node's units stay down; once for each reason."""
+        if attempts.alarmed == text:
             return
-        case.told = text
-        told = f"'{name}' cannot be fenced: {text}. {hint(name)}"
-        alarm(self._view, self._proposals, MessageId.FENCING_FAILED, told, node=name)
+        attempts.alarmed = text
+        message = f"'{name}' cannot be fenced: {text}. {hint(name)}"
+        alarm(self._view, self._proposals, MessageId.FENCING_FAILED, message, node=name)
 
-    def hear_done(self, message: FenceDone) -> None:
-        """Take a device's answer."""
+    def receive_result(self, message: FenceDone) -> None:
+        """Handle the result of a fence request."""
         row = self._view.state.nodes.get(message.target)
-        case = self._cases.get(message.target)
+        attempts = self._attempts.get(message.target)
         if message.is_confirmed and row is not None and row.boot == message.boot:
             text = f"a fence device confirmed it ({message.text})"
             self.proved(message.target, row, Proof.DEVICE, text)
-        if case is not None and case.fencer is not None and case.order == message.order:
+        if attempts is not None and attempts.fencer is not None and attempts.order == message.order:
             if message.is_confirmed:
-                case.fencer = case.until = None
+                attempts.fencer = attempts.until = None
                 self._proved_off[message.target] = None
             else:
-                self._failed(message.target, case, message.text)
+                self._failed(message.target, attempts, message.text)
 
     def proved(self, name: NodeName, row: NodeRow, proof: Proof, text: str) -> None:
-        """Commit that nothing of a node's incarnation runs any more."""
-        if name in self._telling:
+        """Propose the entry which records that a node's incarnation runs nothing any more."""
+        if name in self._proposed:
             return
-        self._telling[name] = None
+        self._proposed[name] = None
         self._view.outbox.report(
             MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' runs nothing any more: {text}."
         )
         fenced = Fenced(
             node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since
         )
-        self._proposals.put(fenced, lambda _: self._telling.pop(name, None))
+        self._proposals.put(fenced, lambda _: self._proposed.pop(name, None))
 
     def forget(self, name: NodeName) -> None:
-        """End the case of a node that is heard again."""
-        self._cases.pop(name, None)
+        """Stop fencing a node that has connected again."""
+        self._attempts.pop(name, None)
         self._proved_off.pop(name, None)
 
-    def take_word(self, name: NodeName) -> None:
-        """Take an administrator's word that a node is off which nobody hears."""
+    def confirm_off(self, name: NodeName) -> None:
+        """Accept an administrator's confirmation that a disconnected node is powered off."""
         self._proved_off[name] = None
 
     def is_proved_off(self, name: NodeName) -> bool:
-        """Whether a node was off after the last word from it.
+        """Whether a node was proved to be off since it last connected.
 
-        What a device answers to an order that was given before that word proves nothing of the sort.
+        The result of a request that was sent before that connection does not count.
         """
         return name in self._proved_off
 
     # The device's side
 
-    def take(self, peer: NodeName, order: FenceOrder) -> None:
-        """Fence a node for the leader, if it is still the incarnation that was meant."""
+    def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
+        """Run this node's fence device, unless the target is connected or is a new incarnation."""
         row = self._view.state.nodes.get(order.target)
         if row is None or row.boot != order.boot or order.target in self._view.connected:
-            self._answer(peer, order, is_confirmed=False, text="it is back")
+            self._send_result(peer, order, is_confirmed=False, text="it is back")
             return
         self._count += 1
-        self._taken[self._count] = (peer, order)
+        self._running[self._count] = (peer, order)
         self._view.outbox.put(Fence(order=self._count, target=order.target))
 
     def reported(self, number: int, *, is_confirmed: bool, text: str) -> None:
-        """Pass on what the device answered."""
-        taken = self._taken.pop(number, None)
-        if taken is not None:
-            self._answer(*taken, is_confirmed=is_confirmed, text=text)
+        """Send the device's result to the node that requested the fencing."""
+        running = self._running.pop(number, None)
+        if running is not None:
+            self._send_result(*running, is_confirmed=is_confirmed, text=text)
 
-    def _answer(self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str) -> None:
+    def _send_result(self, peer: NodeName, order: FenceOrder, *, is_confirmed: bool, text: str) -> None:
         done = FenceDone(
             order=order.order, target=order.target, boot=order.boot, is_confirmed=is_confirmed, text=text
         )
         if peer == self._view.me:
-            self.hear_done(done)
+            self.receive_result(done)
         else:
             self._view.outbox.send(peer, done)
 
 
 def _fencers(state: ClusterState, target: NodeName) -> list[NodeName]:
-    """List who could fence a node, by name; a node does not fence itself."""
+    """List the other online nodes that have a fence device for the target, sorted by name."""
     return sorted(
         name
         for name, row in state.nodes.items()

@@ -1,19 +1,28 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The lease: until when this node may be sure that nobody takes over its exclusive units (safety section 3).
+"""The node lease: for how long no other node takes over this node's exclusive units (docs/safety.md, 3).
 
-A lease is an age. It is counted from the moment this node *sent* a request that a majority has confirmed
-since: the leader makes sure that it still leads after the request has come, and only then answers. So the
-age is never too small, whatever the network delays; clocks only have to run at nearly the same speed.
+Holder. Each node regularly sends a LeaseRequest to the leader. The leader replies only after a majority has
+confirmed its leadership in a round that began after the request arrived (Raft's ReadIndex). The holder
+counts the age of its lease from the time at which it *sent* the request. So network delays can only make the
+lease look older, and clocks need not agree: they only have to run at nearly the same rate.
 
-The leader's side: a node's lease can be no younger than the leader's last answer to it. A new leader takes
-every lease for renewed when one of its voters last confirmed another leader: no predecessor was confirmed by
-a majority after that, so no later request renewed a lease.
+With the default timing, these things happen at these ages:
 
-How long a node's lease is, the log says (LeaseSec=). An entry that makes it longer is a word on the node's
-state, and so voids every proof that was reckoned with the shorter one.
+- 0.5 s: the holder sends its next request.
+- 2 s (``stop_at``): the lease is no longer fresh. LeaseState says which units have to stop.
+- 4.75 s (``lease`` minus ``spare``): the watchdog resets the machine.
+- 5.55 s (``takeover``), by the leader's clock: the leader may declare the node fenced.
 
-A confirmation is a message to every node and back. So that all leases share one, each answer says when to
-ask next: just before the leader renews its own. No node asks later for that than it would have.
+Leader. A node's lease cannot be younger than the leader's last reply to that node. A new leader counts every
+lease from the last time at which one of its voters confirmed an earlier leader. No earlier leader had a
+majority after that time, so no later request can have renewed a lease.
+
+The log records the length of each node's lease (LeaseSec=). An entry that lengthens a lease counts as a
+change of the node's state, and so invalidates every proof of fencing that was computed with the shorter
+lease.
+
+A confirmation round costs a message to every node and back. To let all leases share one round, each reply
+tells the holder to ask again just before the leader renews its own lease. That never delays a request.
 """
 
 from collections.abc import Callable
@@ -27,11 +36,12 @@ from synod.engine.protocol.messages import LeaseReply, LeaseRequest
 from synod.model.commands import NodeState
 from synod.model.rows import LEASE_USEC, NodeRow
 
-OPEN_MAX: Final = 16
-"""Requests whose answers are awaited; older ones could not renew a usual lease any more."""
+UNANSWERED_MAX: Final = 16
+"""Number of unanswered requests that are remembered. Older requests could not renew a default lease."""
 AHEAD_USEC: Final = Usec(10 * USEC_PER_MSEC)
-"""How long before the leader's own renewal the others ask: a round trip and a late timer. A request waits
-for that renewal twice as long at the most; any other gets a confirmation at once.
+"""How long before the leader's own renewal the other nodes send theirs: a round trip and a late timer.
+
+A request waits for the leader's renewal for at most twice this time; otherwise it gets a round of its own.
 """
 
 RENEW_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -41,84 +51,95 @@ RESET_USEC: Final = Usec(500 * USEC_PER_MSEC)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseTiming:
-    """How long a lease lasts, and what happens when in it."""
+    """The length of a lease, and the ages at which things happen. Times are in microseconds."""
 
     lease: Usec = LEASE_USEC
-    """At this age the fuse has reset the node."""
+    """The length of the lease. At this age the watchdog has fired."""
     asked: Usec = LEASE_USEC
-    """What this node asks the log for (LeaseSec=)."""
+    """The length that this node requests when it registers (LeaseSec=)."""
     renew: Usec = RENEW_USEC
-    """Between two requests: three may be lost before anything stops."""
+    """The interval between two requests. Three requests may be lost before a unit stops."""
     spare: Usec = SPARE_USEC
-    """By how much the fuse is set to end before the lease: PID 1 counts from when it reads a feed."""
+    """How long before the lease's expiry the watchdog is set to fire: PID 1 may read a ping late."""
     stop_percent: int = 40
-    """At this share of the lease the orderly stop begins: the rest is for the stop jobs."""
+    """The share of the lease after which units begin to stop. The rest is for their stop jobs."""
     drift_percent: int = 1
-    """By how much clocks may differ in speed."""
+    """The largest difference between the rates of two nodes' clocks."""
     reset: Usec = RESET_USEC
-    """From the fuse's end to that of the node's last process; measured: 0.1 s."""
+    """The time from the watchdog's firing to the end of the node's last process. Measured: 0.1 s."""
 
     def of(self, node: NodeRow | None) -> "LeaseTiming":
-        """Return that of a node, whose lease may be a longer one."""
+        """Return the timing of a node, for which the log may record a longer lease."""
         if node is None or node.lease_usec <= self.lease:
             return self
         return replace(self, lease=Usec(node.lease_usec))
 
     @property
     def stop_at(self) -> Usec:
-        """Age at which exclusive units begin to stop."""
+        """The age at which exclusive units begin to stop."""
         return Usec(self.lease * self.stop_percent // 100)
 
     @property
     def takeover(self) -> Usec:
-        """Age, by another node's clock, at which a node with a fuse is certainly gone."""
+        """The age, by another node's clock, at which a node with a watchdog has certainly been reset."""
         return Usec(self.lease * (100 + self.drift_percent) // 100 + self.reset)
 
 
 class Lease:
-    """This node's lease, and while it leads, those that it has answered for."""
+    """Renews this node's lease and, while this node is the leader, grants the leases of all nodes."""
 
     def __init__(self, view: NodeView, timing: LeaseTiming, confirm: Callable[[int], None]) -> None:
+        """``confirm`` starts a confirmation round with a token; the result arrives through confirmed()."""
         self._view = view
         self._confirm = confirm
         self.usual: Final = timing
-        self._asked_for: Final = replace(timing, lease=timing.asked)
+        """The timing of a node for which the log records no longer lease."""
+        self._requested: Final = replace(timing, lease=timing.asked)
         self.leader: NodeName | None = None
+
+        # The holder's side
         self._nonce = 0
         self._base: Usec | None = None
+        """When the last confirmed request was sent. The age counts from here."""
         self._sent: dict[int, Usec] = {}
+        """When each unanswered request was sent, by nonce."""
         self._renew_at: Usec | None = None
-        self._is_hurried = False
+        self._is_urgent = False
         self._begun_at: Usec | None = None
+        self.is_abandoned = False
+        """Whether this node has stopped renewing its lease. Only a new agent resumes."""
+
+        # The leader's side
         self._counted_from: Usec | None = None
-        """While this node leads: no lease was renewed by an earlier leader for a later request."""
-        self._answered: dict[NodeName, Usec] = {}
-        self._asking: list[tuple[NodeName, int]] = []
+        """No earlier leader renewed a lease for a request sent after this time. None unless leading."""
+        self._replied_at: dict[NodeName, Usec] = {}
+        """When this leader last replied to each node."""
+        self._queued: list[tuple[NodeName, int]] = []
+        """The requests, as (node, nonce), that wait for the next confirmation round."""
         self._confirming: list[tuple[NodeName, int]] = []
+        """The requests of the current round."""
         self._token = 0
-        self._confirming_since = Usec(0)
-        self.led_at = Usec(0)
-        """When this node last asked whether it leads, of the questions that a majority has said yes to."""
-        self.is_void = False
-        """Whether this node renews its lease no more, until its agent or the machine starts anew."""
+        self._round_began_at = Usec(0)
+        self.last_round_at = Usec(0)
+        """When the latest successful confirmation round began."""
 
     @property
     def timing(self) -> LeaseTiming:
-        """That of this node: what it asks for, as far as the log has that of this incarnation."""
+        """This node's timing: the requested length, as far as the log records it for this incarnation."""
         row = self._view.state.nodes.get(self._view.me)
         if row is None or row.boot != self._view.boot:
             return self.usual
-        return self._asked_for if self._asked_for.lease <= row.lease_usec else self.usual.of(row)
+        return self._requested if self._requested.lease <= row.lease_usec else self.usual.of(row)
 
     @property
-    def fused(self) -> Usec | None:
-        """How long this node's lease is, if a fuse ends with it whenever exclusive units run here."""
+    def reset_age(self) -> Usec | None:
+        """The length of this node's lease if the log says that the node has a watchdog, else None."""
         row = self._view.state.nodes.get(self._view.me)
         return self.timing.lease if row is not None and row.has_watchdog else None
 
     @property
     def deadline(self) -> Usec | None:
-        """When to renew, or when the lease passes one of its marks."""
+        """When the next request is sent or the lease reaches the stop age, whichever is first."""
         since = self._base if self._base is not None else self._begun_at
         if since is not None and (stop := since + self.timing.stop_at) > self._view.now:
             return sooner(self._renew_at, Usec(stop))
@@ -126,92 +147,95 @@ class Lease:
 
     @property
     def asked(self) -> int:
-        """How often this node has asked for a renewal."""
+        """The number of renewal requests so far."""
         return self._nonce
 
     @property
     def age(self) -> Usec | None:
-        """How long ago the last confirmed request was sent; None: there never was one."""
+        """The time since the last confirmed request was sent; None before the first renewal."""
         return self.age_at(self._view.now)
 
     def age_at(self, moment: Usec) -> Usec | None:
-        """Return the age at some later moment, without a renewal."""
+        """Return the age that the lease has at ``moment`` unless it is renewed."""
         return None if self._base is None else Usec(moment - self._base)
 
     @property
     def is_fresh(self) -> bool:
-        """Whether exclusive units may start and go on."""
+        """Whether the lease has been renewed, and is younger than the stop age."""
         return self._base is not None and self._view.now - self._base < self.timing.stop_at
 
     @property
-    def is_running_out(self) -> bool:
-        """Whether exclusive units have to stop; a new agent gets the same time for its first answer."""
+    def is_expiring(self) -> bool:
+        """Whether the stop age is reached. Before the first renewal, the age counts from begin()."""
         since = self._base if self._base is not None else self._begun_at
         return since is not None and self._view.now - since >= self.timing.stop_at
 
     @property
-    def fed_until(self) -> Usec:
-        """Until when the last renewal lets the fuse burn, however late it was answered or is passed on."""
+    def watchdog_deadline(self) -> Usec:
+        """When the watchdog must fire unless the lease is renewed again. A late reply does not move it."""
         return Usec((self._base if self._base is not None else 0) + self.timing.lease - self.timing.spare)
 
-    def was_asked_for(self, since: Usec) -> bool:
-        """Whether the lease counts from this moment or a later one."""
+    def counts_from(self, since: Usec) -> bool:
+        """Whether the last confirmed request was sent at the time ``since`` or later."""
         return self._base is not None and self._base >= since
 
-    # This node's lease
+    # The holder's side
 
     def begin(self) -> None:
-        """Renew from now on: the node is a member."""
+        """Begin to renew the lease, once this node is a member. Later calls do nothing."""
         if self._begun_at is None:
             self._begun_at = self._renew_at = self._view.now
 
-    def hurry(self) -> None:
-        """Renew at once."""
+    def renew_now(self) -> None:
+        """Send the next request at once, and do not let it wait for a shared confirmation round."""
         if self._renew_at is not None:
-            self._renew_at, self._is_hurried = self._view.now, True
+            self._renew_at, self._is_urgent = self._view.now, True
 
-    def forgo(self) -> None:
-        """Renew no more: this node cannot learn what is decided (safety rule 3.6), or is to be reset."""
-        self.is_void, self._renew_at = True, None
+    def abandon(self) -> None:
+        """Stop renewing: this node cannot follow the log (docs/safety.md, 3.6), or must fence itself."""
+        self.is_abandoned, self._renew_at = True, None
 
-    def lead(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
-        """Note who leads, and since when no earlier leader was confirmed; a new leader is asked at once."""
+    def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
+        """Record the current leader, and renew at once if it is a new leader.
+
+        No earlier leader was confirmed by a majority after ``confirmed_at``.
+        """
         if is_leading and self._counted_from is None:
             self._counted_from = confirmed_at
-            self._answered = {}
+            self._replied_at = {}
         elif not is_leading:
             self._counted_from = None
-            self._asking, self._confirming = [], []
+            self._queued, self._confirming = [], []
         if leader is not None and leader != self.leader:
-            self.hurry()
+            self.renew_now()
         self.leader = leader
 
     def tick(self) -> None:
-        """Ask for a renewal when it is time."""
+        """Send a renewal request if its time has come."""
         if self._renew_at is not None and self._renew_at <= self._view.now:
-            # A leader sets the pace; its confirmation takes the place of the heartbeat that is about due.
-            lead = AHEAD_USEC if self._counted_from is not None else 0
-            self._renew_at = Usec(self._view.now + self.usual.renew - lead)
-            self._ask()
-            self._is_hurried = False
+            # The leader renews slightly early, so that its confirmation round replaces the next heartbeat.
+            ahead = AHEAD_USEC if self._counted_from is not None else 0
+            self._renew_at = Usec(self._view.now + self.usual.renew - ahead)
+            self._send_request()
+            self._is_urgent = False
 
-    def _ask(self) -> None:
+    def _send_request(self) -> None:
         self._nonce += 1
         self._sent[self._nonce] = self._view.now
-        while len(self._sent) > OPEN_MAX:
+        while len(self._sent) > UNANSWERED_MAX:
             del self._sent[next(iter(self._sent))]
         if self._counted_from is not None:
-            self.hear_request(self._view.me, LeaseRequest(nonce=self._nonce))
-            self._ask_for_confirmation()  # for those who have waited, also if this node gets no answer
+            self.receive_request(self._view.me, LeaseRequest(nonce=self._nonce))
+            self._start_round()  # other nodes wait for it, even if this node's request is refused
         elif self.leader is not None:
             self._view.outbox.send(
-                self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_hurried)
+                self.leader, LeaseRequest(nonce=self._nonce, can_wait=not self._is_urgent)
             )
 
-    def hear_reply(self, message: LeaseReply) -> bool:
-        """Take an answer; return whether it renewed the lease."""
+    def receive_reply(self, message: LeaseReply) -> bool:
+        """Handle the leader's reply; return whether it renewed the lease."""
         sent = self._sent.pop(message.nonce, None)
-        if sent is None or self.is_void:
+        if sent is None or self.is_abandoned:
             return False
         if self._base is not None and sent <= self._base:
             return False
@@ -220,62 +244,65 @@ class Lease:
             self._renew_at = sooner(self._renew_at, Usec(self._view.now + message.again_usec))
         return True
 
-    # The leases of the others, while this node leads
+    # The leader's side
 
-    def hear_request(self, peer: NodeName, message: LeaseRequest) -> None:
-        """Answer a node once it is sure that this one still leads; a lost or fenced one gets no answer."""
+    def receive_request(self, peer: NodeName, message: LeaseRequest) -> None:
+        """Queue a request for the next confirmation round. A lost or fenced node gets no reply."""
         row = self._view.state.nodes.get(peer)
         if self._counted_from is None or row is None or row.state in (NodeState.LOST, NodeState.FENCED):
             return
-        self._asking.append((peer, message.nonce))
+        self._queued.append((peer, message.nonce))
         is_soon = self._renew_at is not None and self._renew_at <= self._view.now + 2 * AHEAD_USEC
         if not (message.can_wait and is_soon):
-            self._ask_for_confirmation()
+            self._start_round()
 
     def forget(self, peer: NodeName) -> None:
-        """Answer no request of a stream that is gone: the peer's next agent counts its own."""
-        self._asking = [one for one in self._asking if one[0] != peer]
-        self._confirming = [one for one in self._confirming if one[0] != peer]
+        """Drop the requests of a peer whose stream has ended: its next agent may use the same nonces."""
+        self._queued = [request for request in self._queued if request[0] != peer]
+        self._confirming = [request for request in self._confirming if request[0] != peer]
 
     def registered(self, node: NodeName) -> None:
-        """Give a node that came on line the time for its first request."""
+        """Count the lease of a node that came online from now, so that it has time for its first request."""
         if self._counted_from is not None:
-            self._answered[node] = self._view.now
+            self._replied_at[node] = self._view.now
 
-    def _ask_for_confirmation(self) -> None:
-        if self._asking and not self._confirming:
-            self._confirming, self._asking = self._asking, []
-            self._token, self._confirming_since = self._token + 1, self._view.now
+    def _start_round(self) -> None:
+        if self._queued and not self._confirming:
+            self._confirming, self._queued = self._queued, []
+            self._token, self._round_began_at = self._token + 1, self._view.now
             self._confirm(self._token)
 
     def confirmed(self, token: int, *, is_leading: bool) -> list[int]:
-        """Answer those who asked before it was asked for; return the nonces of this node itself."""
+        """End a confirmation round and, if it succeeded, reply to the requests that preceded it.
+
+        Returns the nonces of this node's own requests. The caller handles them as replies.
+        """
         if token != self._token:
             return []
         waiting, self._confirming = self._confirming, []
-        self.led_at = self._confirming_since if is_leading else self.led_at
+        self.last_round_at = self._round_began_at if is_leading else self.last_round_at
         own: list[int] = []
         again = max(self._renew_at - AHEAD_USEC - self._view.now, 0) if self._renew_at is not None else 0
         for peer, nonce in waiting if is_leading else []:
             row = self._view.state.nodes.get(peer)
             if row is None or row.state in (NodeState.LOST, NodeState.FENCED):
                 continue
-            self._answered[peer] = self._view.now
+            self._replied_at[peer] = self._view.now
             if peer == self._view.me:
                 own.append(nonce)
             else:
                 self._view.outbox.send(peer, LeaseReply(nonce=nonce, again_usec=again))
-        self._ask_for_confirmation()
+        self._start_round()
         return own
 
-    def is_over(self, node: NodeName) -> bool:
-        """Whether a node's lease has certainly run out, and with it its fuse."""
-        end = self.ends_at(node)
+    def has_expired(self, node: NodeName) -> bool:
+        """Whether a node's lease has certainly expired, so that its watchdog has fired if it was armed."""
+        end = self.expires_at(node)
         return end is not None and end <= self._view.now
 
-    def ends_at(self, node: NodeName) -> Usec | None:
-        """Say when a node's lease has certainly run out; None while this node does not lead."""
+    def expires_at(self, node: NodeName) -> Usec | None:
+        """Return when a node's lease has certainly expired; None unless this node is the leader."""
         if self._counted_from is None:
             return None
         takeover = self.usual.of(self._view.state.nodes.get(node)).takeover
-        return Usec(self._answered.get(node, self._counted_from) + takeover)
+        return Usec(self._replied_at.get(node, self._counted_from) + takeover)

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units that do not end when they are stopped, and the reset of this node for their sake (OnStopFailure=).
+"""Units that survive their stop job, and the self-fencing of this node because of them (OnStopFailure=).
 
-Law 1: as long as something is left of a unit its grant is kept, so that nobody takes over (safety rule 2.2).
-Law 2: a node that is to be reset does as one that is cut off: once the log counts on its fuse it renews
-       its lease no more. So its other units stop in order, and the lease's end is the proof for all.
-Law 3: it is not reset when the others are no majority without it: more would stop than is stuck.
+Invariants:
+
+1. While a process of a unit is left, the node keeps the grant, so no other node takes over (docs/safety.md,
+   2.2).
+2. To fence itself, a node stops renewing its lease once the log says that it has a watchdog. As in a
+   partition, its other units then stop in order, and the expiry of the lease is the proof for all of them.
+3. A node does not fence itself if the other voters are no majority without it: that would stop more units.
 """
 
 from collections.abc import Callable
@@ -21,11 +24,11 @@ from synod.log.protocol.two_node import PAIR
 from synod.model.unit_state import LocalUnit
 
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""From a stop that has failed to the next one; and for what is left of a unit to go."""
+"""The pause between a failed stop and the next, and the time that leftover processes get to exit."""
 
 
 class StopFailures:
-    """Looks after this node's units that should be gone."""
+    """Retries failed stops, raises alarms, and owns ``view.is_self_fencing`` and ``view.stop_failed``."""
 
     def __init__(
         self, view: NodeView, lease: Lease, proposals: Proposals, voters: Callable[[], tuple[NodeName, ...]]
@@ -34,94 +37,94 @@ class StopFailures:
         self._lease = lease
         self._proposals = proposals
         self._voters = voters
-        self._due: dict[UnitName, Usec] = {}
-        """Units that should be gone and are not, and when they are looked at again."""
-        self._refusals: dict[UnitName, int] = {}
-        """After how many stop jobs such a unit ran on: it gets a second one."""
+        self._check_at: dict[UnitName, Usec] = {}
+        """The units that should have stopped and have not, each with the time of its next check."""
+        self._failures: dict[UnitName, int] = {}
+        """The number of stop jobs that each unit has survived. The second failure is escalated."""
         self._stop_failed: dict[UnitName, None] = {}
         view.share_stop_failed(self._stop_failed)
-        self._told: dict[UnitName, str] = {}
-        self._costly: dict[UnitName, None] = {}
-        """Units for whose sake this node is to be reset."""
+        self._alarms: dict[UnitName, str] = {}
+        self._fence_for: dict[UnitName, None] = {}
+        """The units because of which this node must fence itself."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When to look again."""
-        return min(self._due.values()) if self._due else None
+        """The time of the next check."""
+        return min(self._check_at.values()) if self._check_at else None
 
     def job_done(self, job: int, result: str, seen: LocalUnit) -> None:
-        """Note whether a unit runs on after a stop job, such as a mount that is in use."""
+        """Check whether a unit has survived a stop job, as a busy mount does."""
         has_failed = result in ("failed", "timeout") and self._view.jobs.is_stop(job)
         if has_failed and seen.is_up:
-            self.resists(seen.unit)
+            self.survived_stop(seen.unit)
 
-    def resists(self, unit: UnitName) -> None:
-        """Note that a unit runs on after a stop job; several parts may have asked for the same one."""
+    def survived_stop(self, unit: UnitName) -> None:
+        """Record that a unit has survived a stop job. Several components may report the same job."""
         if unit in self._stop_failed:
             return
         self._stop_failed[unit] = None
-        self._due[unit] = Usec(self._view.now + TIMEOUT_USEC)
-        self._refusals[unit] = self._refusals.get(unit, 0) + 1
-        if self._refusals[unit] > 1:
-            self._start_check(unit, "it runs on after a stop job")
+        self._check_at[unit] = Usec(self._view.now + TIMEOUT_USEC)
+        self._failures[unit] = self._failures.get(unit, 0) + 1
+        if self._failures[unit] > 1:
+            self._escalate(unit, "it runs on after a stop job")
 
     def reconcile(self, unit: UnitName) -> None:
-        """Note whether something is left of a unit that has ended."""
+        """Check whether a unit that is down has left processes behind."""
         seen = self._view.observed(unit)
         if seen.is_down and seen.is_populated and self._view.grant(unit) is not None:
-            self._due.setdefault(unit, Usec(self._view.now + TIMEOUT_USEC))
+            self._check_at.setdefault(unit, Usec(self._view.now + TIMEOUT_USEC))
         elif seen.is_down:
             self._forget(unit)
 
     def _forget(self, unit: UnitName) -> None:
-        for known in (self._due, self._refusals, self._told, self._stop_failed):
+        for known in (self._check_at, self._failures, self._alarms, self._stop_failed):
             known.pop(unit, None)
-        self._doom(unit, is_due=False)
+        self._require_fencing(unit, is_required=False)
 
-    def _doom(self, unit: UnitName, *, is_due: bool) -> None:
-        """Note whether a unit costs its node a reset; until the lease is given up that can change."""
-        if is_due:
-            self._costly[unit] = None
+    def _require_fencing(self, unit: UnitName, *, is_required: bool) -> None:
+        """Record whether a unit requires self-fencing. That can be undone until the lease is abandoned."""
+        if is_required:
+            self._fence_for[unit] = None
         else:
-            self._costly.pop(unit, None)
-        if not self._lease.is_void:
-            self._view.set_self_fencing(is_self_fencing=bool(self._costly))
+            self._fence_for.pop(unit, None)
+        if not self._lease.is_abandoned:
+            self._view.set_self_fencing(is_self_fencing=bool(self._fence_for))
 
     def tick(self) -> None:
-        """Draw the conclusions that are due, and let stops be tried again."""
+        """Escalate for units with leftover processes, and let failed stops be retried."""
         view = self._view
-        for unit in [unit for unit, due in self._due.items() if due <= view.now]:
-            self._due[unit] = Usec(view.now + TIMEOUT_USEC)
+        for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
+            self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
             if view.observed(unit).is_down:
-                self._start_check(unit, "processes are left of it")
+                self._escalate(unit, "processes are left of it")
             elif unit in self._stop_failed:
                 del self._stop_failed[unit]
                 view.outbox.enqueue([unit])
             elif view.observed(unit).is_up and not view.jobs.is_being_stopped(unit):
-                self._forget(unit)  # nobody wants it to stop any more
+                self._forget(unit)  # its stop is no longer wanted
 
-    def _start_check(self, unit: UnitName, what: str) -> None:
+    def _escalate(self, unit: UnitName, problem: str) -> None:
         view, row = self._view, self._view.row(unit)
         if view.is_shutting_down or row.spec is None:
             return
-        is_costly = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
-        self._doom(unit, is_due=is_costly and self._are_others_enough)
-        if unit in self._costly:
-            then = "this node is reset (OnStopFailure=fence)"
-        elif is_costly:
-            then = "this node is not reset, for without it no majority of voters would be left"
+        wants_fencing = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
+        self._require_fencing(unit, is_required=wants_fencing and self._have_others_quorum)
+        if unit in self._fence_for:
+            consequence = "this node is reset (OnStopFailure=fence)"
+        elif wants_fencing:
+            consequence = "this node is not reset, for without it no majority of voters would be left"
         elif row.spec.is_exclusive:
-            then = "it is not started elsewhere before that is over"
+            consequence = "it is not started elsewhere before that is over"
         else:
-            then = "what stops after it waits"
-        text = f"'{unit}' cannot be stopped on {view.me}: {what}; {then}."
-        if self._told.get(unit) != text:
-            self._told[unit] = text
+            consequence = "what stops after it waits"
+        text = f"'{unit}' cannot be stopped on {view.me}: {problem}; {consequence}."
+        if self._alarms.get(unit) != text:
+            self._alarms[unit] = text
             alarm(view, self._proposals, MessageId.STOP_FAILED, text, unit)
 
     @property
-    def _are_others_enough(self) -> bool:
-        """Whether decisions go on without this node; of two voters the other one needs a device for it."""
+    def _have_others_quorum(self) -> bool:
+        """Whether the log has a quorum without this node. Of two voters, the other needs a fence device."""
         view, voters = self._view, self._voters()
         others = [name for name in voters if name != view.me and name in view.connected]
         if len(voters) == PAIR and view.me in voters:

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Bounds: how long after a node's power loss its units have been asked to start elsewhere, at the worst.
+"""The worst-case time from a node's power loss until its units get a start job elsewhere (synodctl bounds).
 
-Added up from what is configured; what the unit's own start takes, and that of what it requires, comes on
-top. A slow stop costs nothing: a node that is cut off instead of dead is reset by its fuse, whatever
-TimeoutStopSec= says. The leader's own loss costs an election; the leases run on meanwhile. Where the others
-are no majority without the node, nobody takes anything over; of two voters with fence devices the one that
-is left may have held back before it used its own. An etcd that keeps the log is taken to have its default
-timeouts, and a majority of its members: nothing here knows where they run. So any node may take etcd's
-leader with it. What was being written then appears after etcd's election, and leases count from there.
+The bound is computed from the configuration. It excludes the start of the unit and of its requirements.
+
+- A slow stop adds nothing: a partitioned node is reset by its watchdog, whatever TimeoutStopSec= says.
+- The loss of the leader adds an election, during which the leases keep aging.
+- If the other voters are no majority without the node, there is no takeover.
+- Of two voters with fence devices, the survivor may wait for the fencing delay before it uses its device.
+- An etcd that keeps the log is assumed to have its default timeouts and to keep its majority. Its members
+  may run anywhere, so the loss of any node may also be the loss of etcd's leader. A pending write then
+  appears after etcd's election, and leases count from there.
 """
 
 from dataclasses import dataclass
@@ -18,7 +20,7 @@ from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.fencing.failure_detector import SILENT_USEC
 from synod.engine.fencing.fence import ANSWER_USEC
 from synod.engine.fencing.lease import LeaseTiming
-from synod.engine.fencing.two_node import HOLD_BACK_USEC
+from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.log.protocol.quorum import majority
 from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import PAIR
@@ -27,25 +29,25 @@ from synod.model.recovery import eligible_nodes
 from synod.model.state import ClusterState
 from synod.model.tickets import lack
 
-HEARING_USEC: Final = Usec(800 * USEC_PER_MSEC)
-BRISK_HEARING_USEC: Final = Usec(650 * USEC_PER_MSEC)
-"""Silence after which a stream is lost, without and with fence devices: held to the streams' by a test."""
+HEARTBEAT_TIMEOUT_USEC: Final = Usec(800 * USEC_PER_MSEC)
+SHORT_HEARTBEAT_TIMEOUT_USEC: Final = Usec(650 * USEC_PER_MSEC)
+"""The heartbeat timeout of a stream, without and with fence devices. A test compares them with net/."""
 COMMIT_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""For the entries between the proof and the start: several, each with a write on a majority of disks."""
+"""The time for the entries between the proof and the start; each is written to a majority of disks."""
 NONE: Final = Usec(0)
 ELECTIONS: Final = 2
-"""Elections in a row that are reckoned with: the first may split the vote."""
+"""The number of consecutive elections that the bound allows for: the first may split the vote."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bound:
-    """Spans from the power loss of the node that runs a unit to the start job elsewhere; None: never."""
+    """Microseconds from the power loss of a unit's node to the start job elsewhere; None means never."""
 
     unit: UnitName
     worst: Usec | None
-    """When another node led."""
+    """If another node was the leader."""
     worst_of_leader: Usec | None
-    """When the node led itself."""
+    """If the lost node was the leader."""
     slowest: NodeName | None
     """The node whose loss takes that long."""
     why_never: str = ""
@@ -58,9 +60,10 @@ def bounds(
     voters: tuple[NodeName, ...],
     vacancy: Usec = NONE,
 ) -> list[Bound]:
-    """Reckon for every exclusive unit, by name; ``vacancy`` as in LogCore."""
+    """Compute the bound of every exclusive unit, sorted by name. ``vacancy`` is as in LogCore."""
     leadership = _leadership(state, timing, voters)
-    ties = {name: HOLD_BACK_USEC if len(voters) == PAIR and name in voters else NONE for name in state.nodes}
+    pair = voters if len(voters) == PAIR else ()
+    ties = {name: FENCING_DELAY_USEC if name in pair else NONE for name in state.nodes}
     rest = vacancy + COMMIT_USEC
     proofs = {name: Usec(_proof(state, name, lease) + ties[name] + rest) for name in state.nodes}
     proofs_of_leader = {
@@ -78,16 +81,16 @@ def bounds(
         if row.lacks:
             found.append(_never(unit, f"it needs {lack(row, state.tickets)}"))
             continue
-        homes = eligible_nodes(row, state.nodes, state.specs)
-        if len(homes) < 2:
+        eligible = eligible_nodes(row, state.nodes, state.specs)
+        if len(eligible) < 2:
             found.append(_never(unit, "no other node may run it"))
             continue
-        stuck = [name for name in sorted(homes) if not is_survived(state, name, voters)]
-        slowest = max(sorted(homes), key=lambda name: proofs[name])
+        stuck = [name for name in sorted(eligible) if not is_survived(state, name, voters)]
+        slowest = max(sorted(eligible), key=lambda name: proofs[name])
         worst = proofs[slowest]
         if stuck:
             text = f"without {', '.join(stuck)} no majority of voters is left: add a node, or a witness"
-            is_unsatisfiable = len(stuck) == len(homes)
+            is_unsatisfiable = len(stuck) == len(eligible)
             found.append(
                 Bound(
                     unit=unit,
@@ -98,7 +101,7 @@ def bounds(
                 )
             )
         else:
-            worst_of_leader = max(proofs_of_leader[name] for name in homes)
+            worst_of_leader = max(proofs_of_leader[name] for name in eligible)
             found.append(Bound(unit=unit, worst=worst, worst_of_leader=worst_of_leader, slowest=slowest))
     return found
 
@@ -108,36 +111,37 @@ def _never(unit: UnitName, text: str) -> Bound:
 
 
 def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadership: Usec = NONE) -> Usec:
-    """Say how long the proof takes at most that a node is gone: each of its devices may be waited for.
+    """Return the longest time until a node is proved to be off. Each of its devices may time out.
 
-    A node that is only deaf speaks until the silence has ended its streams, and is missed as much later.
-    Until then the leader may give way to a voter that has not missed it yet, and that one counts its lease
-    anew. ``leadership`` is the time of an election that has to come first.
+    A node that can send but not receive keeps sending until its own heartbeat timeout, so its peers notice
+    after two timeouts. Until then the leadership may move to a voter that has not noticed yet, and that
+    voter counts the lease anew. ``leadership`` is the duration of an election that has to come first.
     """
     devices = sum(1 for row in state.nodes.values() if node in row.fences)
-    missed = 2 * _hearing(state)
+    missed = 2 * _heartbeat_timeout(state)
     if devices and not state.nodes[node].has_watchdog:
         return Usec(max(leadership, missed) + SILENT_USEC + devices * ANSWER_USEC)
     return max(leadership, Usec(missed + lease.of(state.nodes[node]).takeover))
 
 
-def _hearing(state: ClusterState) -> Usec:
-    return BRISK_HEARING_USEC if any(row.fences for row in state.nodes.values()) else HEARING_USEC
+def _heartbeat_timeout(state: ClusterState) -> Usec:
+    has_devices = any(row.fences for row in state.nodes.values())
+    return SHORT_HEARTBEAT_TIMEOUT_USEC if has_devices else HEARTBEAT_TIMEOUT_USEC
 
 
 def _leadership(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...]) -> Usec:
-    """Say how long it takes at most until another node leads that may go on leading."""
+    """Return the longest time until there is a new leader that can stay the leader."""
     latest = timing.election_max
     if any(state.nodes[name].role is RequestedRole.WITNESS for name in voters if name in state.nodes):
-        latest = Usec(2 * timing.election_max - timing.election_min)  # it lets the others begin
-    election = max(_hearing(state) + timing.stream_loss_max, latest)
+        latest = Usec(2 * timing.election_max - timing.election_min)  # a witness campaigns last
+    election = max(_heartbeat_timeout(state) + timing.stream_loss_max, latest)
     return Usec(election + (ELECTIONS - 1) * latest)
 
 
 def is_survived(state: ClusterState, node: NodeName, voters: tuple[NodeName, ...]) -> bool:
-    """Whether the others are a majority of voters without a node, or the last one can break the tie.
+    """Whether the other voters are a majority without a node, or the last voter can fence it.
 
-    Where no node votes, none is needed.
+    Always true with an external log, where no node votes.
     """
     left = [name for name in voters if name != node]
     breaks_tie = len(left) == 1 and len(voters) == PAIR and node in state.nodes[left[0]].fences

@@ -1,15 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The tie-break: of two voters, which one goes on when they do not hear each other (safety rule 7.4).
+"""Decides which of two voters continues when they lose their connection (docs/safety.md, 7.4).
 
-Neither has a majority, so neither may decide anything. Whoever has proved the other to be off may: by a
-fence device or by an administrator's word, never by a lease, which says nothing of what the other has
-committed.
-What the ledger asks of such a proof stands in log/protocol/two_node.py; this part sees to it that there is
-one.
+Neither has a majority, so neither may commit. A voter may continue alone once it has proved that the other
+is off, by a fence device or by an administrator's confirmation. An expired lease is not enough, because it
+does not show what the other voter has committed. log/protocol/two_node.py states the requirements; this
+module obtains the proof.
 
-Both may have a device, and both may be alive. The one with less to lose holds back, for longer than a device
-takes to act; should it be the one that lives, it goes on that much later. A voter that says goodbye is no
-tie: it is made a learner before it goes (duty.py, farewell.py).
+Both voters may be alive and have a fence device. To avoid a fence race, the voter with fewer grants waits
+for longer than a device takes to act. If that voter is the survivor, it continues that much later. An
+orderly departure causes no tie: the voter becomes a learner first (cluster/leader.py, cluster/departure.py).
 """
 
 from collections.abc import Callable
@@ -23,14 +22,14 @@ from synod.engine.fencing.fence import Fencing
 from synod.log.protocol.interface import LogCore
 from synod.model.commands import NodeState
 
-HOLD_BACK_USEC: Final = Usec(3 * USEC_PER_SEC)
-"""Within this time a device has acted that was asked first (synod.fence(5))."""
-AT_WORK: Final = (NodeState.ONLINE, NodeState.LOST)
-"""Who has said that it goes, or that its agent does, is not fenced."""
+FENCING_DELAY_USEC: Final = Usec(3 * USEC_PER_SEC)
+"""The time within which the other voter's fence device has acted (synod.fence(5))."""
+ACTIVE_STATES: Final = (NodeState.ONLINE, NodeState.LOST)
+"""A node that is leaving or unmanaged is not fenced, and does not fence its partner."""
 
 
 class TieBreak:
-    """This node's side of a tie."""
+    """Fences the other of two voters, and then lets the log continue without it."""
 
     def __init__(
         self,
@@ -45,44 +44,46 @@ class TieBreak:
         self._failure_detector = failure_detector
         self._fencing = fencing
         self._peer_off = peer_off
-        self._told: NodeName | None = None
-        """Of whom the ledger was told that it is off; it goes on from there by itself."""
+        self._reported: NodeName | None = None
+        """The partner that was reported to the log as off. The log needs no further input."""
 
     @property
     def partner(self) -> NodeName | None:
-        """The voter that this node could succeed, if it were proved to be off, and that it does not hear."""
+        """The other of two voters, if it is disconnected and this node could continue without it."""
         partner = self._log_core.partner
         return None if partner is None or partner in self._view.connected else partner
 
     @property
     def deadline(self) -> Usec | None:
-        """When to look again."""
+        """When reconcile() may come to another result."""
         partner = self.partner
         if partner is None:
             return None
-        marks = [*self._failure_detector.marks(partner), *self._fencing.deadline]
-        marks.append(Usec(self._failure_detector.lost_at(partner) + HOLD_BACK_USEC))
-        return min((mark for mark in marks if mark > self._view.now), default=None)
+        moments = [*self._failure_detector.deadlines(partner), *self._fencing.deadline]
+        moments.append(Usec(self._failure_detector.lost_at(partner) + FENCING_DELAY_USEC))
+        return min((moment for moment in moments if moment > self._view.now), default=None)
 
     def reconcile(self) -> None:
-        """Have the partner fenced when it is silent, and go on when it is proved to be off."""
+        """Fence a lost partner, and report to the log when it is proved to be off."""
         partner = self.partner
-        if partner is None or partner != self._told:
-            self._told = None
-        if partner is None or self._told is not None:
+        if partner is None or partner != self._reported:
+            self._reported = None
+        if partner is None or self._reported is not None:
             return
         row, me = self._view.state.nodes.get(partner), self._view.state.nodes.get(self._view.me)
         if self._fencing.is_proved_off(partner):
-            self._told = partner
+            self._reported = partner
             self._peer_off(partner)
-        elif row is not None and row.state in AT_WORK and me is not None and me.state in AT_WORK:
-            is_first = not self._has_less_to_lose(partner)
-            is_time = is_first or self._failure_detector.lost_at(partner) + HOLD_BACK_USEC <= self._view.now
-            if is_time and self._failure_detector.silence(partner):
-                self._fencing.order(partner, row)
+        elif row is not None and row.state in ACTIVE_STATES and me is not None and me.state in ACTIVE_STATES:
+            is_time = (
+                not self._must_delay(partner)
+                or self._failure_detector.lost_at(partner) + FENCING_DELAY_USEC <= self._view.now
+            )
+            if is_time and self._failure_detector.loss_reason(partner):
+                self._fencing.fence(partner, row)
 
-    def _has_less_to_lose(self, partner: NodeName) -> bool:
-        """Whether the partner runs more than this node; both answer alike, by the same log."""
+    def _must_delay(self, partner: NodeName) -> bool:
+        """Whether the partner has more grants than this node. Names break a tie, so both voters agree."""
         rows = self._view.state.rows.values()
         here, there = (
             sum(1 for row in rows if row.grant_on(name) is not None) for name in (self._view.me, partner)

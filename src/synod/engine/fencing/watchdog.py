@@ -158,7 +158,7 @@ class WatchdogControl:
             view.outbox.put(WriteLease() if is_fresh else RemoveLease())
         self.refresh()
         if view.is_self_fencing and self._is_announced and self._covers_lease:
-            self._lease.forgo()  # invariant 3
+            self._lease.abandon()  # invariant 3
         self.may_fire = self._job is WatchdogJob.ARMING or view.observed(WATCHDOG).active == "active"
         view.set_protected(is_protected=view.are_units_read and (self._covers_lease or not is_holding))
 
@@ -167,7 +167,7 @@ class WatchdogControl:
         if self._job is WatchdogJob.ARM_FAILED:
             self._job = JOB_TRANSITIONS.next(self._job, JobInput.LEASE_RENEWED)
         if self._is_running:
-            self._view.outbox.put(PingWatchdog(until=self._lease.fed_until))
+            self._view.outbox.put(PingWatchdog(until=self._lease.watchdog_deadline))
         self._check_coverage()
 
     def _report_lease_lost(self) -> None:
@@ -231,10 +231,10 @@ class WatchdogControl:
         if state is LeaseState.VALID or state is LeaseState.NONE:
             if needs_lease and lease.is_fresh and (self._covers_lease or not self._needs_watchdog):
                 return LeaseInput.USABLE if state is LeaseState.NONE else None
-            if needs_lease and lease.is_running_out:
+            if needs_lease and lease.is_expiring:
                 return LeaseInput.STOP_AGE_REACHED
             return LeaseInput.UNUSABLE if state is LeaseState.VALID else None
-        if not needs_lease or not lease.is_running_out:
+        if not needs_lease or not lease.is_expiring:
             return LeaseInput.EXTENDED if needs_lease else LeaseInput.NOT_REQUIRED
         if state is LeaseState.EXPIRING:
             return LeaseInput.WATCHDOG_ANNOUNCED if self._is_announced else None
@@ -273,16 +273,16 @@ class WatchdogControl:
         elif self._is_running:
             self._state = WATCHDOG_TRANSITIONS.next(self._state, WatchdogInput.SERVICE_RUNNING)
             self._armed_at = self._view.now
-            self._lease.hurry()  # gates stay closed until the next renewal
+            self._lease.renew_now()  # gates stay closed until the next renewal
         self._check_coverage()
 
     def _check_coverage(self) -> None:
-        if self._state is WatchdogState.ARMED and self._lease.was_asked_for(self._armed_at):
+        if self._state is WatchdogState.ARMED and self._lease.counts_from(self._armed_at):
             self._state = WATCHDOG_TRANSITIONS.next(self._state, WatchdogInput.RENEWED_SINCE_ARMED)
 
     # After fencing (invariant 4)
 
-    def come_back(self) -> bool:
+    def recover_from_fencing(self) -> bool:
         """If this incarnation was fenced, stop its exclusive units and then begin a new incarnation.
 
         Returns whether a new incarnation has begun. The caller must then register it in the log.
