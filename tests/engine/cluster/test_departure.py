@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""A forced leave that overtakes an ordinary leave: the transitions that no scenario reaches."""
+
+import pytest
+
+from synod.base.exits import ExitStatus
+from synod.base.ids import NodeName
+from synod.base.usec import USEC_PER_SEC, Usec
+from synod.engine.cluster.departure import LEAVE_USEC, Departure
+from synod.engine.context.proposals import Proposals
+from synod.engine.context.view import NodeView
+from synod.engine.protocol.effects import Left, Reply
+from synod.log.protocol.entries import ReqId
+from synod.model.commands import NodeState
+from synod.model.rows import NodeRow
+from synod.model.state import Change
+
+A, B = NodeName("a"), NodeName("b")
+ORDINARY, FORCED = 1, 2
+
+
+class LeavingNode:
+    """A voter that has proposed ``left``. A unit that does not stop holds up a forced leave."""
+
+    def __init__(self) -> None:
+        self.view = NodeView(me=A, boot="1", agent=1, is_booting=False)
+        self.view.set_units_read()
+        for name, state in ((A, NodeState.LEAVING), (B, NodeState.ONLINE)):
+            self.view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
+        self.requests: list[ReqId] = []
+        self.proposals = Proposals(A, "1", lambda request, _: self.requests.append(request))
+        self.is_voter = self.is_holding = True
+        self.departure = Departure(
+            self.view,
+            self.proposals,
+            hand_over=lambda: None,
+            is_voter=lambda: self.is_voter,
+            is_needed=lambda: False,
+            is_holding=lambda: self.is_holding,
+            may_watchdog_fire=lambda: False,
+        )
+        self.departure.leave(ORDINARY)
+        self.departure.reconcile()
+
+    def commit(self) -> None:
+        self.proposals.settle(self.requests[-1], Change())
+
+    def force(self) -> None:
+        self.view.set_time(Usec(USEC_PER_SEC))
+        self.departure.leave(FORCED, is_forced=True)
+
+    def step(self, now: int = USEC_PER_SEC) -> tuple[dict[int, int], bool]:
+        """Return the status of each client that gets a reply, and whether the node has left."""
+        self.view.set_time(Usec(now))
+        self.proposals.set_time(Usec(now))
+        self.proposals.tick()
+        if (deadline := self.departure.deadline) is not None and deadline <= now:
+            self.departure.tick()
+        self.departure.reconcile()
+        effects = self.view.outbox.take()
+        return {e.client: e.status for e in effects if isinstance(e, Reply)}, Left() in effects
+
+
+@pytest.mark.parametrize("is_committed_first", [True, False])
+def test_a_committed_leave_continues_after_a_forced_leave_times_out(*, is_committed_first: bool) -> None:
+    node = LeavingNode()
+    for action in (node.commit, node.force) if is_committed_first else (node.force, node.commit):
+        action()
+    later = 2 * LEAVE_USEC
+    assert node.step(later) == ({ORDINARY: ExitStatus.TIMEOUT, FORCED: ExitStatus.TIMEOUT}, False)
+    assert node.view.is_leaving
+    node.is_voter = False
+    assert node.step(later) == ({}, True)
+
+
+def test_a_forced_leave_continues_after_the_proposal_times_out() -> None:
+    node = LeavingNode()
+    node.force()
+    assert node.step(LEAVE_USEC) == (dict.fromkeys((ORDINARY, FORCED), ExitStatus.OUTCOME_UNKNOWN), False)
+    assert node.view.is_leaving
+    node.is_holding = False
+    node.departure.reconcile()
+    assert Left() in node.view.outbox.take()
+
+
+@pytest.mark.parametrize("is_committed", [True, False])
+def test_a_result_after_a_forced_leave_has_ended_changes_nothing(*, is_committed: bool) -> None:
+    node = LeavingNode()
+    node.force()
+    node.is_holding = node.is_voter = False
+    assert node.step() == (dict.fromkeys((ORDINARY, FORCED), ExitStatus.SUCCESS), True)
+    if is_committed:
+        node.commit()
+    assert node.step(LEAVE_USEC) == ({}, False)
+    assert node.view.is_leaving
