@@ -287,7 +287,7 @@ class Node:
             self._components.per_node.resists(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
         self.view.outbox.enqueue([subject_of(unit.unit)])
-        self._components.barriers.unit_seen()
+        self._components.barriers.advance_served()
 
     # One round
 
@@ -327,7 +327,7 @@ class Node:
             components.mirrors.reconcile(unit)
             components.start_requests.stale_awaits.reconcile(unit)
             components.start_requests.restarts.reconcile(unit)
-            around |= components.start_check.concerned(unit)
+            around |= components.start_check.affected_by(unit)
             spec = self.view.spec(unit)
             pulled_in = spec.pulled_in if spec is not None else ()
             for provider in dict.fromkeys((*pulled_in, *edges.bound_to.get(unit, ()))):
@@ -437,7 +437,7 @@ class Node:
         if not is_leading:
             components.failure_detector.step_down()
         if leader is not None:
-            components.proposals.hurry()
+            components.proposals.retry_all()
 
     def confirmed(self, token: int, *, is_leading: bool) -> None:
         """Reply to the lease requests that waited for this confirmation of the leadership."""

@@ -71,7 +71,7 @@ class PeerRouter:
         for route in view.routes:
             if route not in self._greeted:
                 self._greeted[route] = None
-                self._components.readiness.greet(*route)
+                self._components.readiness.announce(*route)
 
     def greet_anew(self) -> None:
         """Announce again on every route, because this node is a new incarnation."""
@@ -96,25 +96,25 @@ class PeerRouter:
         components = self._components
         match message:
             case Announce():
-                components.readiness.hear_announce(peer, message, by=by)
-                components.barriers.announced(peer)
-                components.barriers.unit_seen()
+                components.readiness.receive_announce(peer, message, by=by)
+                components.barriers.resend_to(peer)
+                components.barriers.advance_served()
             case Ready(is_up=True):
-                components.readiness.hear(peer, message)
-                components.barriers.unit_seen()  # a provider that could not wait for its barrier may be back
+                components.readiness.receive_ready(peer, message)
+                components.barriers.advance_served()  # a provider that left its barrier early may be back
             case Ready():
-                if components.readiness.hear(peer, message) and message.is_stopping:
+                if components.readiness.receive_ready(peer, message) and message.is_stopping:
                     components.mirrors.stopping(message.unit)
             case Barrier():
                 # Until the units are read, "no dependent runs here" might be false. The peer retries.
                 if components.reporter.is_complete:
                     components.barriers.serve(peer, message)
             case BarrierDone():
-                components.barriers.hear_done(peer, message)
+                components.barriers.receive_done(peer, message)
             case RemoteJob():
-                components.remote_jobs.take(peer, message)
+                components.remote_jobs.execute(peer, message)
             case RemoteJobDone():
-                components.remote_jobs.hear_done(peer, message)
+                components.remote_jobs.receive_done(peer, message)
             case _:
                 self._receive_safety(peer, message)
 
@@ -139,7 +139,7 @@ class PeerRouter:
         """Update the relay routes: a peer's stream to another node has ended or is new."""
         self._components.peers.remove_detour(message.node, relay)
         self._greeted.pop((relay, message.node), None)
-        self._components.readiness.unheard(message.node, by=relay)
+        self._components.readiness.route_lost(message.node, by=relay)
         if message.is_heard and message.node != self._view.me and message.node not in self._view.connected:
             self._components.peers.add_detour(message.node, relay)
 

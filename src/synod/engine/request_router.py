@@ -207,7 +207,7 @@ class RequestRouter:
             case StartUnits() | StopUnits():
                 self._start_requests.ask(client, request)
             case RestartUnits():
-                if not self._remote_jobs.give(client, request.unit, "restart"):
+                if not self._remote_jobs.submit(client, request.unit, "restart"):
                     # As systemctl: restarting what does not run starts it.
                     self._start_requests.ask(client, StartUnits(unit=request.unit, is_waiting=True))
             case MoveTo():
@@ -221,7 +221,9 @@ class RequestRouter:
         """Send a unit to a node that may run it now: nobody expects that it goes there some day."""
         row = self._view.row(request.unit)
         is_another_try = row.is_given_up_on(request.node) or row.grant_on(request.node) is not None
-        obstacle = "" if is_another_try else self._start_check.places.obstacle(request.unit, request.node)
+        obstacle = (
+            "" if is_another_try else self._start_check.eligibility.obstacle(request.unit, request.node)
+        )
         if row.spec is not None and row.spec.instances != 1:
             text = f"'{request.unit}' has several instances, and only one can be moved; drain a node instead"
             self._reply(client, ExitStatus.REFUSED, text)

@@ -165,7 +165,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
     row = node.state.rows[unit]
     scores = {
         str(name): {**as_data(score), "placed": row.grant_on(name) is not None}
-        for name, score in node.start_check.places.scores(unit).items()
+        for name, score in node.start_check.eligibility.scores(unit).items()
     }
     is_paused = row.is_paused and bool(row.grants)
     pause = "; the cluster is paused, and neither moves, stops nor recovers it" if is_paused else ""

@@ -186,7 +186,7 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     names = (*row.spec.needed, *row.spec.colocate_with)
     # What is stopped for the whole cluster, and was started on another node alone, is not followed there.
     # What is left alone goes nowhere else for the sake of one that somebody has stopped on its node.
-    is_stuck = row.is_left_alone or all(node.start_check.places.refusals(unit).values())
+    is_stuck = row.is_left_alone or all(node.start_check.eligibility.refusals(unit).values())
     stopped = [name for name in names if node.view.row(name).desired is Desired.STOPPED]
     if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
         return True
@@ -208,7 +208,7 @@ def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
     if row.spec is None or has_share(world.machines, spec, share.unit):
         return False
     is_full = row.spec.instances is None or len(row.grants) >= (row.kept or row.spec.instances)
-    refusals = node.start_check.places.refusals(share.unit)
+    refusals = node.start_check.eligibility.refusals(share.unit)
     return is_full or not row.is_wanted or all(text or row.grant_on(name) for name, text in refusals.items())
 
 
@@ -222,5 +222,5 @@ def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:
 
 def _is_alone(world: World, node: Node, unit: UnitName, provider: UnitName) -> bool:
     """Whether a unit needs the instance on its own node, and that is down."""
-    places = node.readiness.beside(provider, node.state.rows[unit].spec)
+    places = node.readiness.colocated_nodes(provider, node.state.rows[unit].spec)
     return bool(places) and not any(is_active(world[place], provider) for place in places)

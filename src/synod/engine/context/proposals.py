@@ -103,7 +103,7 @@ class Proposals:
                 one.retry_at = Usec(self._now + RETRY_USEC)
                 self._send(sequence, one.payload)
 
-    def hurry(self) -> None:
+    def retry_all(self) -> None:
         """Repeat everything at the next tick: there is a new leader."""
         for one in self._waiting.values():
             one.retry_at = self._now

@@ -80,7 +80,7 @@ class MirrorStops:
         specs = (view.specs[name] for name in waiting if name in view.specs)
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 
-    def has_hit(self, unit: UnitName) -> UnitName | None:
+    def take_stop_cause(self, unit: UnitName) -> UnitName | None:
         """Return, once, the provider with which a run goes down that has shown only after its stop began."""
         if unit not in self._unseen:
             return None
@@ -90,7 +90,7 @@ class MirrorStops:
         provider = self._unseen.pop(unit)
         return provider if is_stopping else None
 
-    def may_tell(self, providers: Iterable[UnitName], since: Usec) -> bool:
+    def expects_updates(self, providers: Iterable[UnitName], since: Usec) -> bool:
         """Whether news may still come of what a stop has done that was not over before ``since``."""
         long_ago = self._view.now - NEWS_USEC
         lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)

@@ -69,7 +69,7 @@ class Readiness:
         ]
         return tuple(sorted({*self.holders(unit), *presumed}))
 
-    def under_way(self, unit: UnitName) -> set[str | None]:
+    def pending_states(self, unit: UnitName) -> set[str | None]:
         """Return what the log has observed of the instances that are neither up nor over."""
         row, holders = self._view.row(unit), self.holders(unit)
         nodes = [grant.node for grant in row.grants.values()]
@@ -111,7 +111,7 @@ class Readiness:
 
     def suffice(self, holders: Collection[NodeName], provider: UnitName, spec: UnitSpec | None) -> bool:
         """Whether instances of a provider on these nodes are what a unit asks for."""
-        beside = self.beside(provider, spec)
+        beside = self.colocated_nodes(provider, spec)
         if beside and not any(name in holders for name in beside):
             return False
         share = spec.share_of(provider) if spec is not None else None
@@ -122,7 +122,7 @@ class Readiness:
             all(one.holds(node.attribute(one.attribute)) for one in share.where) for node in nodes
         )
 
-    def beside(self, provider: UnitName, spec: UnitSpec | None) -> tuple[NodeName, ...]:
+    def colocated_nodes(self, provider: UnitName, spec: UnitSpec | None) -> tuple[NodeName, ...]:
         """List the nodes of a unit that goes with one of a provider's instances, and means that one.
 
         None when any instance will do.
@@ -176,9 +176,9 @@ class Readiness:
     def lost(self, peer: NodeName) -> None:
         """Note that a peer cannot be heard any more, nor whom it heard."""
         for node in list(self._fresh):
-            self.unheard(node, by=peer)
+            self.route_lost(node, by=peer)
 
-    def unheard(self, node: NodeName, *, by: NodeName) -> None:
+    def route_lost(self, node: NodeName, *, by: NodeName) -> None:
         """Note that a node's words do not come any more by way of a peer, or not without a gap."""
         ways = self._fresh.get(node, {})
         if by in ways:
@@ -215,7 +215,7 @@ class Readiness:
         for helper, node in self._view.routes:
             self._view.outbox.send_via(helper, node, message)
 
-    def greet(self, helper: NodeName, node: NodeName) -> None:
+    def announce(self, helper: NodeName, node: NodeName) -> None:
         """Tell a node, by a new way, all that this one exports."""
         exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._mine.items())
         message = Announce(
@@ -223,7 +223,7 @@ class Readiness:
         )
         self._view.outbox.send_via(helper, node, message)
 
-    def hear_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
+    def receive_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
         """Replace what a node said before, unless it has said something later by another way."""
         old = self._voices.get(peer, _Voice())
         if message.boot == old.boot and message.agent < old.agent:
@@ -238,7 +238,7 @@ class Readiness:
             self._voices[peer] = _Voice(message.boot, message.agent, sequence, exports)
         self._view.outbox.enqueue([*old.exports, *exports])
 
-    def hear(self, peer: NodeName, message: Ready) -> bool:
+    def receive_ready(self, peer: NodeName, message: Ready) -> bool:
         """Take one changed export; return whether it was news."""
         voice = self._voices.get(peer)
         if voice is None or (voice.boot, voice.agent) != (message.boot, message.agent):

@@ -68,7 +68,7 @@ class RemoteJobs:
         """When the first answer is overdue."""
         return min(given.deadline for given in self._given.values()) if self._given else None
 
-    def give(self, client: int, unit: UnitName, verb: str) -> bool:
+    def submit(self, client: int, unit: UnitName, verb: str) -> bool:
         """Send an order to every node that runs the unit; return whether there is one."""
         holders = self._readiness.runners(unit)
         if not holders:
@@ -102,11 +102,11 @@ class RemoteJobs:
 
     def _send(self, node: NodeName, order: RemoteJob) -> None:
         if node == self._view.me:
-            self.take(node, order)
+            self.execute(node, order)
         else:
             self._view.outbox.send(node, order)
 
-    def take(self, peer: NodeName, order: RemoteJob) -> None:
+    def execute(self, peer: NodeName, order: RemoteJob) -> None:
         """Carry out an order, once however often it arrives."""
         if order.verb not in VERBS or (peer, order.order) in self._taken:
             return
@@ -127,11 +127,11 @@ class RemoteJobs:
 
     def _answer(self, peer: NodeName, order: int, result: str) -> None:
         if peer == self._view.me:
-            self.hear_done(peer, RemoteJobDone(order=order, result=result))
+            self.receive_done(peer, RemoteJobDone(order=order, result=result))
         else:
             self._view.outbox.send(peer, RemoteJobDone(order=order, result=result))
 
-    def hear_done(self, peer: NodeName, message: RemoteJobDone) -> None:
+    def receive_done(self, peer: NodeName, message: RemoteJobDone) -> None:
         """Take an answer; the client is answered with the last one."""
         given = self._given.get(message.order)
         if given is None or peer not in given.missing:

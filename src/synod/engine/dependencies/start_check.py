@@ -101,7 +101,7 @@ class StartCheck:
         self._view = view
         self._readiness = readiness
         self._barriers = barriers
-        self.places: Final = Eligibility(view)
+        self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
         self._missed: dict[UnitName, UnitName] = {}
         """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
@@ -145,13 +145,13 @@ class StartCheck:
         is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
         return not is_going and self._readiness.serves(name, spec, is_sure=is_sure)
 
-    def is_wanting(self, unit: UnitName) -> bool:
+    def lacks_requirement(self, unit: UnitName) -> bool:
         """Whether something that a unit requires is down, or on its way there."""
         spec = self._view.spec(unit)
         required = spec.requires if spec is not None else ()
         return not all(self._serves(name, spec, is_sure=False) for name in required)
 
-    def concerned(self, unit: UnitName) -> dict[UnitName, None]:
+    def affected_by(self, unit: UnitName) -> dict[UnitName, None]:
         """Name the units for whose start news of this one may make a difference."""
         edges, found = self._view.state.edges, dict[UnitName, None]()
         for index in (edges.named_by, edges.needed_by, edges.before):
@@ -199,19 +199,19 @@ class StartCheck:
         Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
         """
         row = self._view.row(unit)
-        states = self._readiness.under_way(unit)
+        states = self._readiness.pending_states(unit)
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
         is_at_work = not states.isdisjoint(MOVING_STATES)
         return (is_at_work and (row.is_per_node or row.is_frozen)) or self._is_growing(unit)
 
-    def is_held(self, unit: UnitName) -> bool:
+    def has_propagated_stop(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
         return self._view.stopped_with(unit) is not None
 
     def is_kept_down(self, unit: UnitName) -> bool:
         """Whether a unit that is down will not be started as things are."""
-        return self.is_held(unit) or not self.may_start(unit)
+        return self.has_propagated_stop(unit) or not self.may_start(unit)
 
     def _awaits_company(self, unit: UnitName) -> bool:
         """Whether a unit has just gone down with another one that is about to come back.
@@ -226,9 +226,9 @@ class StartCheck:
         if unit in ground(self._view, cause):
             return False
         row = self._view.row(cause)
-        is_restarted = row.is_per_node and not self._readiness.under_way(cause).isdisjoint(TRYING)
+        is_restarted = row.is_per_node and not self._readiness.pending_states(cause).isdisjoint(TRYING)
         is_away = is_restarted and not self._readiness.is_up(cause)
-        return self._is_unheard(cause) or is_away or self.is_rising(cause)
+        return self._is_unheard(cause) or is_away or self.may_come_up(cause)
 
     def _is_unheard(self, unit: UnitName) -> bool:
         """Whether what runs everywhere has gone down, and the log has yet to hear of it."""
@@ -239,14 +239,14 @@ class StartCheck:
         """Whether a unit that conflicts with one may be running."""
         return conflicting_unit(self._view, self._readiness, unit) is not None
 
-    def is_rising(self, unit: UnitName) -> bool:
+    def may_come_up(self, unit: UnitName) -> bool:
         """Whether a unit is not up, and may come up without a further word."""
         return not self._readiness.is_up(unit) and self._is_growing(unit)
 
     def _is_growing(self, unit: UnitName) -> bool:
         """Whether an instance that is not up may come up without a further word."""
         row, holders = self._view.row(unit), self._readiness.holders(unit)
-        if not row.is_due or self.is_held(unit) or self._is_unsatisfiable(unit):
+        if not row.is_due or self.has_propagated_stop(unit) or self._is_unsatisfiable(unit):
             return False
         return self._has_more(row, holders)
 
@@ -255,10 +255,12 @@ class StartCheck:
         if row.spec is None:
             return False
         if row.spec.instances is None:
-            return self.places.may_come(row, row.spec, holders)
+            return self.eligibility.may_come(row, row.spec, holders)
         if len(row.grants) > len(holders):
             return True
-        return len(row.counted) < row.spec.instances and not all(self.places.refusals(row.unit).values())
+        return len(row.counted) < row.spec.instances and not all(
+            self.eligibility.refusals(row.unit).values()
+        )
 
     def _is_unsatisfiable(self, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
         """Whether something that the unit requires will not come up: nobody waits for it then."""
@@ -271,7 +273,11 @@ class StartCheck:
             if name in seen or (holders and (not spec.share_of(name) or self._readiness.serves(name, spec))):
                 return False
             has_place = self._has_more(self._view.row(name), holders) if holders else self._has_place(name)
-            is_stuck = self.is_held(name) or not has_place or bool(stands_in_the_way(self._view.state, name))
+            is_stuck = (
+                self.has_propagated_stop(name)
+                or not has_place
+                or bool(stands_in_the_way(self._view.state, name))
+            )
             return is_stuck or self._is_unsatisfiable(name, (*seen, unit))
 
         if any(will_not_come(name) for name in spec.needed if not self._is_over(name, spec)):
@@ -284,7 +290,7 @@ class StartCheck:
         """Whether a unit that nobody moves, or can, is where what it needs is not, and will not be."""
         row = self._view.row(unit)
         is_placed = bool(spec.colocate_with and row.grants)
-        if not row.is_left_alone and not (is_placed and all(self.places.refusals(unit).values())):
+        if not row.is_left_alone and not (is_placed and all(self.eligibility.refusals(unit).values())):
             return False
         return any(
             not self._readiness.serves(name, spec)
@@ -299,8 +305,8 @@ class StartCheck:
         if row.spec is None:
             return True
         if not row.spec.is_exclusive:
-            return self.places.may_come(row, row.spec)
-        return bool(row.grants) or not all(self.places.refusals(unit).values())
+            return self.eligibility.may_come(row, row.spec)
+        return bool(row.grants) or not all(self.eligibility.refusals(unit).values())
 
     # What becomes of it?
 
@@ -377,7 +383,7 @@ class StartCheck:
             is_served = below.outlook is Outlook.UP and self._readiness.serves(name, spec)
             if waiting is None and not is_served:
                 wanted = (spec.share_of(name) if spec is not None else None) or name
-                beside = self._readiness.beside(name, spec)
+                beside = self._readiness.colocated_nodes(name, spec)
                 where = f" on {' or '.join(beside)}" if beside else ""
                 waiting = below.behind(f"{unit} waits for {wanted}{where}")
         waiting = waiting or self._any_provider(unit, path)
@@ -399,7 +405,7 @@ class StartCheck:
         is_spent = below.outlook is Outlook.WAITING and self._view.row(unit).is_done
         return (
             CheckResult(Outlook.UNSATISFIABLE, below.text)
-            if is_spent and not self.is_rising(unit)
+            if is_spent and not self.may_come_up(unit)
             else below
         )
 
@@ -443,7 +449,7 @@ class StartCheck:
             return self._unasked(row)
         if row.spec is not None and row.is_per_node:
             return self._per_node(row, row.spec)
-        refusals, home = self.places.refusals(unit), awaited(self._view.state, row)
+        refusals, home = self.eligibility.refusals(unit), awaited(self._view.state, row)
         if home is not None:
             text = f"waits for {home}, which was shut down; to start it elsewhere: systemctl start {unit}"
             return CheckResult(Outlook.WAITING, f"{unit} {text}")
@@ -455,7 +461,7 @@ class StartCheck:
     def _unasked(self, row: Row) -> CheckResult:
         """Say what becomes of a unit without a wish; an instance may have run, and a gate have found it."""
         unit = row.unit
-        if self._view.is_exclusive(unit) or row.is_seen_alive or self._readiness.under_way(unit):
+        if self._view.is_exclusive(unit) or row.is_seen_alive or self._readiness.pending_states(unit):
             return CheckResult(Outlook.WAITING, f"nobody has asked for {unit} yet")
         text = f"{unit} is down, and nobody has asked for it; start it with: systemctl start {unit}"
         return CheckResult(Outlook.WAITING, text, stalled=unit)
@@ -464,9 +470,9 @@ class StartCheck:
         """Say what becomes of a unit that needs no grant, and is up nowhere."""
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
-        if not self.places.may_run_on(row.reports, spec):
+        if not self.eligibility.may_run_on(row.reports, spec):
             return CheckResult(Outlook.WAITING, f"{unit} may run on none of the nodes that are here")
-        if self.places.may_come(row, spec):
+        if self.eligibility.may_come(row, spec):
             return CheckResult(Outlook.WAITING, f"{unit} is starting")
         if not failed:
             text = f"{unit} is {'done' if row.is_done else 'down'}; start it with: systemctl start {unit}"
@@ -482,21 +488,23 @@ class StartCheck:
         """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
         spec = self._view.spec(unit)
         is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
-        return is_bound or unit in self._barriers.stopped_by or self.is_taken_along(unit, is_running=True)
+        return (
+            is_bound or unit in self._barriers.stopped_by or self.stops_with_provider(unit, is_running=True)
+        )
 
-    def is_taken_along(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
+    def stops_with_provider(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
         """Whether a provider that goes down takes the unit along, or a start that was there at ``since``."""
         spec = self._view.spec(unit)
         if spec is None:
             return False
-        if self.is_held(unit):
+        if self.has_propagated_stop(unit):
             return True
         needed = spec.needed
-        if not self._barriers.going.isdisjoint(needed):
+        if not self._barriers.providers.isdisjoint(needed):
             return True
         # Of a start that was called off there may be news when the provider is back; a stop asks at once.
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
-        if self._barriers.mirror_stops.may_tell(late, since):
+        if self._barriers.mirror_stops.expects_updates(late, since):
             return True
         ending = self._view.stopping_units  # an earlier agent may have begun this
         return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)

@@ -103,7 +103,7 @@ class StopBarriers:
         return min((own.repeat_at for own in self._own.values() if not own.is_answered), default=None)
 
     @property
-    def going(self) -> frozenset[UnitName]:
+    def providers(self) -> frozenset[UnitName]:
         """The providers whose barriers are raised or served here."""
         return frozenset([*self._own, *(served.unit for served in self._served.values())])
 
@@ -237,13 +237,13 @@ class StopBarriers:
         is_head = self.is_for_a_restart(name) and unit in earlier(self._view, name)
         return is_head or (unit, name) in self._restarts.values()
 
-    def announced(self, peer: NodeName) -> None:
+    def resend_to(self, peer: NodeName) -> None:
         """Ask a peer again that can answer from now on."""
         for own in self._own.values():
             if not own.is_answered and peer in self._missing(own):
                 self._view.outbox.send(peer, _call_of(own))
 
-    def hear_done(self, peer: NodeName, message: BarrierDone) -> None:
+    def receive_done(self, peer: NodeName, message: BarrierDone) -> None:
         """Take a dependents' side's answer."""
         own = self._own.get(message.unit)
         if own is not None and own.barrier == message.barrier:
@@ -264,11 +264,11 @@ class StopBarriers:
             own.is_answered = True
             if own.client == NOBODY:
                 self._view.outbox.enqueue([own.unit])
-                self.unit_seen()
+                self.advance_served()
             else:
                 self._view.outbox.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
 
-    def unanswered(self, client: int) -> UnitName | None:
+    def abandon(self, client: int) -> UnitName | None:
         """Name the unit whose hold hung up before its barrier was done, and let it go."""
         for unit, own in self._own.items():
             if own.client == client and not own.is_answered:
@@ -335,7 +335,7 @@ class StopBarriers:
                 del served.jobs[done.job]
                 self._serve_further(served)
 
-    def unit_seen(self) -> None:
+    def advance_served(self) -> None:
         """Look again whether the dependents are gone, or can stay."""
         for served in list(self._served.values()):
             self._serve_further(served)
@@ -355,7 +355,7 @@ class StopBarriers:
         del self._served[(served.peer, served.unit)]
         view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
         if served.peer == view.me:
-            self.hear_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
+            self.receive_done(view.me, BarrierDone(barrier=served.barrier, unit=served.unit))
         else:
             view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
 

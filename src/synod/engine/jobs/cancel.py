@@ -153,7 +153,7 @@ class Cancellations:
         The want of a lease is no such cause: what waits at its gate goes on waiting.
         """
         view = self._view
-        is_ours = view.jobs.is_own_stop(unit) or self._start_check.is_taken_along(unit, since=since)
+        is_ours = view.jobs.is_own_stop(unit) or self._start_check.stops_with_provider(unit, since=since)
         is_going = view.is_shutting_down or view.is_leaving or not view.is_current
         return is_ours or is_going or unit not in view.specs
 

@@ -61,7 +61,7 @@ class Restarts:
             self._begun[unit] = view.now
             if not view.is_current:
                 self._unjudged[unit] = None
-            elif self._start_check.is_wanting(unit):
+            elif self._start_check.lacks_requirement(unit):
                 self._pulling[unit] = view.state.applied
                 if self._requires_a_command(unit) and not seen.has_failed:
                     self._unprepared[unit] = None

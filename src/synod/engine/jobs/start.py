@@ -247,7 +247,7 @@ class StartRequests:
             ):
                 self.waiters.end(one, ExitStatus.SUCCESS, "")
                 return
-            case AwaitRequest() if self._view.row(one.unit).is_done and not self._start_check.is_rising(
+            case AwaitRequest() if self._view.row(one.unit).is_done and not self._start_check.may_come_up(
                 one.unit
             ):
                 self.waiters.end(one, ExitStatus.SUCCESS, "")
@@ -303,8 +303,8 @@ class StartRequests:
     def _wait_on(self, one: PendingRequest, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""
         is_known = one.asked_at + STATUS_USEC <= self._view.now  # by then there is news of who needs it
-        has_failed = is_known and self._readiness.under_way(one.unit) == {AUTO_RESTART}
-        is_in_vain = one.is_optional and not self._start_check.is_rising(one.unit)
+        has_failed = is_known and self._readiness.pending_states(one.unit) == {AUTO_RESTART}
+        is_in_vain = one.is_optional and not self._start_check.may_come_up(one.unit)
         is_over = has_failed or (isinstance(one.request, AwaitRequest) and self._start_wait.is_over(one))
         is_unasked = isinstance(one.request, AwaitRequest) and self._view.row(one.unit).desired is None
         is_left_out = is_known and is_unasked and self._start_check.has_conflict(one.unit)

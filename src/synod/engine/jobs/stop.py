@@ -284,7 +284,7 @@ class StopRequests:
         """Note that a hold hung up: PID 1 stopped waiting, and stops the unit without its barrier."""
         self._asking.pop(client, None)
         self._early.pop(client, None)
-        unit = self._barriers.unanswered(client)
+        unit = self._barriers.abandon(client)
         if unit is not None and not self._view.observed(unit).is_gone:
             text = f"'{unit}' is stopped before what depends on it on other nodes was down."
             message_id = MessageId.BARRIER_TIMED_OUT

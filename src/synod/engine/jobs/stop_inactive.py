@@ -107,7 +107,7 @@ class PendingStarts:
         view, spec = self._view, self._view.specs.get(unit)
         if spec is None or view.jobs.is_own_stop(unit):
             return True
-        return self._barriers.mirror_stops.may_tell(spec.needed, view.now)
+        return self._barriers.mirror_stops.expects_updates(spec.needed, view.now)
 
     def _forget(self, unit: UnitName) -> None:
         """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""

@@ -69,6 +69,6 @@ class Controllers:
     def _runs_again(self, unit: UnitName) -> bool:
         """Whether a unit that was stopped with its provider runs again, whoever has started it."""
         observed, provider = self._view.observed(unit), self._barriers.stopped_by[unit]
-        is_stopping = self._view.jobs.is_own_stop(unit) or provider in self._barriers.going
+        is_stopping = self._view.jobs.is_own_stop(unit) or provider in self._barriers.providers
         is_running = not (observed.is_down or observed.is_unclear or is_stopping)
         return is_running and self._start_check.may_start(unit)

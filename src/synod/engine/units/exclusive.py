@@ -143,7 +143,7 @@ class ExclusiveController:
         self._end_turn(unit, grant, seen)
         if self._is_unwanted(unit, grant):
             self._take_down(unit, run, seen)
-        elif self._view.must_stop_for_lease(unit) or self._start_check.is_held(unit):
+        elif self._view.must_stop_for_lease(unit) or self._start_check.has_propagated_stop(unit):
             # The grant is kept: the lease may come back before somebody else may have it, and so may the
             # unit that this one went down with.
             self._stop(unit, run, seen)

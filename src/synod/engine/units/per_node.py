@@ -211,7 +211,7 @@ class PerNodeController:
 
     def _mend_pause(self, unit: UnitName, seen: LocalUnit) -> None:
         """Have an instance come back with a provider if that has ended its run, and only then."""
-        if (cause := self._barriers.mirror_stops.has_hit(unit)) is not None:
+        if (cause := self._barriers.mirror_stops.take_stop_cause(unit)) is not None:
             self._barriers.note_stopped_by(unit, cause)
         is_ours = self._view.jobs.is_own_stop(unit)
         if seen.job == "stop" and not is_ours and not self._start_check.is_stopped_by_a_dependency(unit):
@@ -261,7 +261,7 @@ class PerNodeController:
         if (
             self._upheld.reconcile(unit)
             and unit not in self._barriers.stopped_by
-            and not self._start_check.is_held(unit)
+            and not self._start_check.has_propagated_stop(unit)
         ):
             self.owed[unit] = None
 
@@ -272,7 +272,7 @@ class PerNodeController:
             del self.owed[unit]
             self._view.jobs.run("start", unit, self._start_done)
             return
-        is_paused = unit in self._barriers.stopped_by and not self._start_check.is_held(unit)
+        is_paused = unit in self._barriers.stopped_by and not self._start_check.has_propagated_stop(unit)
         self._desired.setdefault(unit, handled)
         if (row.revision <= handled and not is_paused) or unit in self._view.stop_failed:
             return
@@ -286,7 +286,7 @@ class PerNodeController:
             # Also beside somebody's stop job: only of its own does this node hear whether it fails.
             if not seen.is_gone and not (seen.job == "stop" and self._view.is_shutting_down):
                 self._stop(unit, is_said=row.desired is Desired.STOPPED and row.revision > handled)
-        elif may_start and seen.is_gone and not self._start_check.is_held(unit):
+        elif may_start and seen.is_gone and not self._start_check.has_propagated_stop(unit):
             self._desired[unit] = row.revision
             self._barriers.forget_stopped_by(unit)
             self._view.jobs.run("start", unit, self._start_done)
@@ -395,7 +395,7 @@ class PerNodeController:
     def _start_done(self, done: JobDone) -> None:
         unit = done.unit.unit
         self.oneshot_results.job_done(unit, done.result)
-        is_canceled_by_provider = done.result == "canceled" and self._start_check.is_taken_along(unit)
+        is_canceled_by_provider = done.result == "canceled" and self._start_check.stops_with_provider(unit)
         if is_canceled_by_provider or self._must_repeat(unit, done.result):
             self.resists(unit)
 
