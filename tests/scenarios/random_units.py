@@ -21,7 +21,7 @@ UNITS: Final = ("db", "web", "app")
 PULLS: Final = ("requires", "binds_to", "wants", "upholds")
 NEEDS: Final = ("requires", "binds_to", "requisite")
 STOPS: Final = (*NEEDS, "part_of", "stop_propagated_from")
-FALLS: Final = ("binds_to", "stop_propagated_from")
+CRASH_STOPS: Final = ("binds_to", "stop_propagated_from")
 KEYS: Final = (*STOPS, "wants")
 COMMANDS: Final = (
     "start", "start", "start", "stop", "stop", "restart", "restart", "crash", "synodctl start",
@@ -51,7 +51,7 @@ def count_runs(world: World) -> dict[str, int]:
     return runs
 
 
-class Mixture:
+class RandomUnits:
     """A cluster, and what is known of its units between two commands."""
 
     keys: tuple[str, ...] = KEYS
@@ -68,7 +68,7 @@ class Mixture:
         self.world.run(3 * SEC)
         self.waiting = set[str]()
         """What went down with another unit."""
-        self.crashed, self.typed = set[str](), list[str]()
+        self.crashed, self.history = set[str](), list[str]()
 
     def _pick(self, choices: Sequence[str]) -> str:
         return choices[self.rng.below(len(choices))]
@@ -85,7 +85,7 @@ class Mixture:
 
     def __str__(self) -> str:
         edges = ", ".join(f"{edge.unit} {edge.key} {edge.other}" for edge in self.edges)
-        return f"{edges}; {self.homes}; Instances=all: {self.per_node}; {', '.join(self.typed)}"
+        return f"{edges}; {self.homes}; Instances=all: {self.per_node}; {', '.join(self.history)}"
 
     def draw(self) -> tuple[str, str]:
         return self._pick(COMMANDS), self._pick(UNITS)
@@ -97,7 +97,9 @@ class Mixture:
         """Return how often each unit was started, on whatever node."""
         return dict(self._runs)
 
-    def below(self, units: Iterable[str], keys: Collection[str], but: Collection[str] = ()) -> set[str]:
+    def dependencies(
+        self, units: Iterable[str], keys: Collection[str], but: Collection[str] = ()
+    ) -> set[str]:
         """Return units and what they name by keys, at any remove; not by way of ``but``."""
         found = set(units)
         for edge in reversed(self.edges):
@@ -105,7 +107,7 @@ class Mixture:
                 found.add(edge.other)
         return found
 
-    def above(self, units: Iterable[str], up: set[str]) -> set[str]:
+    def dependents(self, units: Iterable[str], up: set[str]) -> set[str]:
         """Return units, and what runs and is stopped with them, at any remove."""
         found = set(units)
         for edge in self.edges:
@@ -116,24 +118,24 @@ class Mixture:
     def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
         """Whether a command is for a unit that has no place, or a start lacks what nobody starts for it."""
         verb = command.split()[-1]
-        is_passed_on = verb in ("stop", "restart") and self.above([name], up) != {name}
+        is_passed_on = verb in ("stop", "restart") and self.dependents([name], up) != {name}
         if name not in up and (verb == "crash" or is_passed_on):
             is_here = command == "stop" and name not in self.per_node
             return name not in self.crashed or not (is_here or command == "synodctl stop")
-        pulled = self.below([name], PULLS) if verb in ("start", "restart") else set()
-        pulled |= self.below(self.above([name], up), PULLS) if verb == "restart" else set()
+        pulled = self.dependencies([name], PULLS) if verb in ("start", "restart") else set()
+        pulled |= self.dependencies(self.dependents([name], up), PULLS) if verb == "restart" else set()
         lacking = (edge for edge in self.edges if edge.key == "requisite" and edge.other not in up)
         return any(edge.unit in pulled for edge in lacking)
 
     def _ended(self, verb: str, name: str, up: set[str]) -> set[str]:
         if verb == "crash":
-            bound = {edge.unit for edge in self.edges if edge.other == name and edge.key in FALLS}
-            return {name} | self.above(bound & up, up)
-        return up & self.above([name], up) if verb in ("stop", "restart") else set()
+            bound = {edge.unit for edge in self.edges if edge.other == name and edge.key in CRASH_STOPS}
+            return {name} | self.dependents(bound & up, up)
+        return up & self.dependents([name], up) if verb in ("stop", "restart") else set()
 
-    def _type(self, command: str, name: str) -> None:
+    def _run_command(self, command: str, name: str) -> None:
         world, home = self.world, self.homes[name]
-        self.typed.append(f"{command} {name}")
+        self.history.append(f"{command} {name}")
         if command == "crash":
             world[home].services.crash(u(name))
         elif command == "kill-agent":
@@ -152,7 +154,7 @@ class Mixture:
         up, before, verb = self.up(), self.runs(), command.split()[-1]
         if self._is_left_out(command, name, up):
             return
-        self._type(command, name)
+        self._run_command(command, name)
         started = self.started_since(before)
         self._check(verb, name, up, started)
         if verb != "kill-agent":
@@ -164,10 +166,12 @@ class Mixture:
     def _check(self, verb: str, name: str, up: set[str], started: dict[str, int]) -> None:
         ended, now = self._ended(verb, name, up), self.up()
         jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
-        due = self.below(jobs, PULLS, but=up - jobs)
+        required = self.dependencies(jobs, PULLS, but=up - jobs)
         self.waiting = (self.waiting | ended) - ({name} if verb != "kill-agent" else set())
-        may_come = self.below(self.waiting | due, PULLS) if due else set()
-        assert (up - ended) | due <= now <= (up - ended) | due | may_come, f"{self}: up are {now}"
+        may_come = self.dependencies(self.waiting | required, PULLS) if required else set()
+        assert (up - ended) | required <= now <= (up - ended) | required | may_come, f"{self}: up are {now}"
         assert started == dict.fromkeys(now - (up - ended), 1), f"{self}: started were {started}"
         self.waiting -= now
-        assert all(self.below([unit], STOPS) - {unit} - now for unit in self.waiting), f"{self}: one is left"
+        assert all(self.dependencies([unit], STOPS) - {unit} - now for unit in self.waiting), (
+            f"{self}: one is left"
+        )

@@ -58,7 +58,7 @@ def draw_spec(rng: Rng, name: str) -> UnitSpec:
     return on(name, *rng.pick(("a", "b", "c", "ab", "ac", "bc")), **keys)
 
 
-def life(seed: int, *, is_harassed: bool) -> Iterator[object]:
+def run_actions(seed: int, *, kills_agents: bool) -> Iterator[object]:
     """Yield what is to be seen after each deed, until one is left waiting."""
     rng = Rng("twins", seed)
     specs = {name: draw_spec(rng, name) for name in NAMES}
@@ -73,14 +73,14 @@ def life(seed: int, *, is_harassed: bool) -> Iterator[object]:
         if status is None or not all(machine.is_on for machine in machines):
             return
         for machine in machines:
-            if is_harassed:
+            if kills_agents:
                 machine.kill_agent()
             world.run(1500 * MSEC)
-        runs = {one: sum(machine.services.runs(u(one)) for machine in machines) for one in NAMES}
+        runs = {unit: sum(machine.services.runs(u(unit)) for machine in machines) for unit in NAMES}
         nodes = [(machine.boots, machine.services.show(WATCHDOG).active) for machine in machines]
-        yield status, {one: where(world, one) for one in NAMES}, runs, nodes
+        yield status, {unit: where(world, unit) for unit in NAMES}, runs, nodes
 
 
 @pytest.mark.parametrize("seed", range(16))
-def test_agents_that_are_killed_at_rest_make_no_difference(seed: int) -> None:
-    assert list(life(seed, is_harassed=True)) == list(life(seed, is_harassed=False))
+def test_killing_idle_agents_changes_nothing(seed: int) -> None:
+    assert list(run_actions(seed, kills_agents=True)) == list(run_actions(seed, kills_agents=False))

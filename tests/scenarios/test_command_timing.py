@@ -24,52 +24,52 @@ SLOW_USEC: Final = 900 * MSEC
 
 
 @dataclass(frozen=True)
-class Story:
+class Scenario:
     specs: list[UnitSpec]
     up: list[str]
-    words: list[tuple[StartUnits | StopUnits, int]]
+    commands: list[tuple[StartUnits | StopUnits, int]]
     """Each with the pause that follows it."""
-    mishap: str
+    fault: str
     work_usec: int
 
 
-def invent(rng: Random) -> Story:
+def draw_scenario(rng: Random) -> Scenario:
     names, specs = NAMES[: rng.choice((2, 3))], list[UnitSpec]()
     for place, name in enumerate(names):
         (nodes, instances), provider = rng.choice(PLACES), rng.choice(names[: place or 1])
         keys = {rng.choice(KEYS): provider, "after": provider} if place else {}
         specs.append(on(name, *nodes, instances=instances, **keys))
     kinds = rng.choices((StartUnits, StopUnits), k=rng.choice((2, 3, 3)))
-    words = [kind(unit=u(rng.choice(names)), is_waiting=False) for kind in kinds]
-    return Story(
+    commands = [kind(unit=u(rng.choice(names)), is_waiting=False) for kind in kinds]
+    return Scenario(
         specs=specs,
         up=[name for name in names if rng.random() < 0.6],
-        words=[(word, rng.choice((0, 2, 5, 10, 20, 40, 100)) * MSEC) for word in words],
-        mishap=rng.choice(("", "", "late", "killed")),
+        commands=[(command, rng.choice((0, 2, 5, 10, 20, 40, 100)) * MSEC) for command in commands],
+        fault=rng.choice(("", "", "late", "killed")),
         work_usec=rng.choice((20, 20, 100)) * MSEC,
     )
 
 
-def begin(story: Story) -> World:
-    world = cluster(*story.specs)
+def begin(scenario: Scenario) -> World:
+    world = cluster(*scenario.specs)
     world.run(1500 * MSEC)
     for name in NAMES:
-        behave(world, name, start_usec=story.work_usec, stop_usec=story.work_usec)
-    for name in story.up:
+        behave(world, name, start_usec=scenario.work_usec, stop_usec=scenario.work_usec)
+    for name in scenario.up:
         synodctl(world, "a", StartUnits(unit=u(name), is_waiting=False))
     world.run(SLOW_USEC)
     return world
 
 
-def tell(story: Story, *, is_slow: bool) -> list[str]:
+def play(scenario: Scenario, *, is_slow: bool) -> list[str]:
     """Return where each unit runs in the end."""
-    world = begin(story)
-    if story.mishap == "late" and not is_slow:
+    world = begin(scenario)
+    if scenario.fault == "late" and not is_slow:
         world.network.isolate(lambda name: name == "c", tuple(world.machines))
-    elif story.mishap == "killed" and not is_slow:
+    elif scenario.fault == "killed" and not is_slow:
         world["c"].kill_agent()
-    for word, pause in story.words:
-        assert synodctl(world, "a", word).status == 0
+    for command, pause in scenario.commands:
+        assert synodctl(world, "a", command).status == 0
         world.run(SLOW_USEC if is_slow else pause)
     world.network.heal_all()
     world.run(SEC if is_slow else 4 * SEC)
@@ -77,28 +77,28 @@ def tell(story: Story, *, is_slow: bool) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", range(100))
-def test_the_pace_of_words_does_not_matter(seed: int) -> None:
-    story = invent(Random(f"{seed} {os.environ.get('SYNOD_SALT', '')}"))
-    assert tell(story, is_slow=False) == tell(story, is_slow=True), story
+def test_the_timing_of_commands_does_not_change_the_outcome(seed: int) -> None:
+    scenario = draw_scenario(Random(f"{seed} {os.environ.get('SYNOD_SALT', '')}"))
+    assert play(scenario, is_slow=False) == play(scenario, is_slow=True), scenario
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_nor_does_it_matter_that_a_node_was_away(seed: int) -> None:
+def test_an_absent_node_does_not_change_the_outcome(seed: int) -> None:
     """Two units only: a stop is not passed on by way of one that is down with its node."""
     rng = Random(f"away {seed} {os.environ.get('SYNOD_SALT', '')}")
-    story = invent(rng)
-    words = [(word, pause) for word, pause in story.words if word.unit != u("top")]
-    story = replace(story, specs=story.specs[:2], up=list(NAMES[:2]), words=words[:2])
-    world, node = begin(story), story.specs[0].nodes[0]
+    scenario = draw_scenario(rng)
+    commands = [(command, pause) for command, pause in scenario.commands if command.unit != u("top")]
+    scenario = replace(scenario, specs=scenario.specs[:2], up=list(NAMES[:2]), commands=commands[:2])
+    world, node = begin(scenario), scenario.specs[0].nodes[0]
     if is_off := rng.random() < 0.6:
         world[node].power_cut()
     else:
         world.network.isolate(lambda name: name == node, tuple(world.machines))
-    for word, _ in story.words:
+    for command, _ in scenario.commands:
         world.run(rng.choice((0, 1, 3, 10)) * SEC)
-        assert synodctl(world, "a", word).status == 0
+        assert synodctl(world, "a", command).status == 0
     if is_off:
         world[node].power_on()
     world.network.heal_all()
     world.run(10 * SEC)
-    assert [where(world, name) for name in NAMES] == tell(story, is_slow=True), (story, is_off)
+    assert [where(world, name) for name in NAMES] == play(scenario, is_slow=True), (scenario, is_off)

@@ -30,12 +30,12 @@ ELSEWHERE = ("job timeout", "cancel")
 """What the simulated PID 1 does not know; real nodes do."""
 
 
-def spec_of(cell: Cell, role: str, free: tuple[str, ...]) -> UnitSpec:
+def spec_of(cell: Cell, role: str, per_node: tuple[str, ...]) -> UnitSpec:
     text = cell.text(role, NODES[role]).encode()
     annotation = parse_annotation(UnitName(cell.unit(role)), [parse(text, "x")], Host())
     assert annotation is not None
     assert annotation.spec is not None, annotation.findings
-    return replace(annotation.spec, instances=None) if role in free else annotation.spec
+    return replace(annotation.spec, instances=None) if role in per_node else annotation.spec
 
 
 def behaviour(cell: Cell, role: str) -> Behaviour:
@@ -47,17 +47,17 @@ def behaviour(cell: Cell, role: str) -> Behaviour:
     return replace(known, is_unclean=True, stop_usec=STOP_SEC * SEC) if cell.event.is_unclean else known
 
 
-class Theatre:
+class RuleCluster:
     """All cells of a rule in one cluster."""
 
-    def __init__(self, rule: Rule, kind: str, free: tuple[str, ...] = ()) -> None:
+    def __init__(self, rule: Rule, kind: str, per_node: tuple[str, ...] = ()) -> None:
         """Let the roles in ``free`` have Instances=all, each on its one node."""
-        self.free = free
+        self.per_node = per_node
         known = [cell for cell in cells((kind,)) if cell.event.name not in ELSEWHERE]
         self.cells = [cell for cell in known if cell.rule == rule]
         units = [(cell, role) for cell in self.cells for role in rule.roles]
-        self.world = World(rule.name, "abc", [spec_of(cell, role, free) for cell, role in units])
-        self.told: list[tuple[str, str]] = []
+        self.world = World(rule.name, "abc", [spec_of(cell, role, per_node) for cell, role in units])
+        self.transitions: list[tuple[str, str]] = []
         for machine in self.world.machines.values():
             self._listen(machine)
         for cell, role in units:
@@ -69,12 +69,12 @@ class Theatre:
 
         def moved(unit: UnitName, old: str, new: str) -> None:
             what = {"active": "up", "inactive": "down", "failed": "failed"}.get(new)
-            was_told = [text for name, text in self.told if name == unit][-1:]
+            previous = [text for name, text in self.transitions if name == unit][-1:]
             # As the journal: after a failure a restart is no stop any more.
-            if what is not None and (what != "down" or was_told != ["failed"]):
-                self.told.append((unit, what))
+            if what is not None and (what != "down" or previous != ["failed"]):
+                self.transitions.append((unit, what))
             if (old, new) == ("deactivating", "failed") and machine.services.job_of(unit) in DOWN_JOBS:
-                self.told.append((unit, "down"))  # the end of its job
+                self.transitions.append((unit, "down"))  # the end of its job
             inner(unit, old, new)
 
         machine.moved = moved  # type: ignore[method-assign]
@@ -87,14 +87,14 @@ class Theatre:
                 self.world.wait(call)
             self.world.run(20 * MSEC)  # on the way to the next node
         self.world.run(3 * SEC)
-        self.told.clear()
+        self.transitions.clear()
         status = {cell: self._act(cell) for cell in self.cells}
         self.world.run((SLOW_SEC + 4) * SEC)
         return {cell: self._outcome(cell, status[cell]) for cell in self.cells}
 
     def _start(self, cell: Cell, roles: tuple[str, ...]) -> list[Call]:
         """Ask on the node of the last one; an instance of what runs everywhere is started where it is."""
-        places = [NODES[role if role in self.free else roles[-1]] for role in roles]
+        places = [NODES[role if role in self.per_node else roles[-1]] for role in roles]
         units = map(cell.unit, roles)
         return [self.world.systemctl(node, "start", unit) for node, unit in zip(places, units, strict=True)]
 
@@ -118,7 +118,7 @@ class Theatre:
     def _outcome(self, cell: Cell, calls: list[Call]) -> Outcome:
         units = {role: UnitName(cell.unit(role)) for role in cell.rule.roles}
         roles = {unit: role for role, unit in units.items()}
-        history = [f"{roles[unit]} {what}" for unit, what in self.told if unit in roles]
+        history = [f"{roles[unit]} {what}" for unit, what in self.transitions if unit in roles]
         for role, unit in units.items() if cell.event.verb == "reload" else ():
             if not self._is_reloadable(cell, role):
                 continue
@@ -135,15 +135,15 @@ class Theatre:
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
 @pytest.mark.parametrize("kind", ["notify", "oneshot", "target"])
 def test_a_rule_means_across_nodes_what_it_means_on_one(kind: str, rule: Rule) -> None:
-    for cell, across in Theatre(rule, kind).play().items():
+    for cell, across in RuleCluster(rule, kind).play().items():
         found = difference(rule, RECORD[cell.title], across)
         assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'no difference'}"
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
-@pytest.mark.parametrize("free", [("db",), ("web",), ("db", "web", "app")], ids="+".join)
-def test_it_means_the_same_of_what_runs_everywhere(free: tuple[str, ...], rule: Rule) -> None:
+@pytest.mark.parametrize("per_node", [("db",), ("web",), ("db", "web", "app")], ids="+".join)
+def test_a_rule_means_the_same_for_per_node_units(per_node: tuple[str, ...], rule: Rule) -> None:
     """The log has no grants of such a unit, and no wish unless another one pulls it in."""
-    for cell, across in Theatre(rule, "notify", free).play().items():
+    for cell, across in RuleCluster(rule, "notify", per_node).play().items():
         found = difference(rule, RECORD[cell.title], across)
         assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'the same'}"

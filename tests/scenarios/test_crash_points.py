@@ -74,7 +74,7 @@ def with_slow_db(key: str = "requires", *, failures: int = 0) -> World:
     return world
 
 
-def impatient(timeout_usec: int, *, start_usec: int) -> World:
+def with_gate_timeout(timeout_usec: int, *, start_usec: int) -> World:
     """Return a cluster in which db takes longer than the gate of web waits."""
     web = on("web", "c", after="db", wants="db", dependency_timeout_usec=timeout_usec)
     world = running(on("db", "b"), web, names="")
@@ -160,7 +160,7 @@ CASES = {
     "stop, and start": Case(
         pair, lambda w: one_by_one(w, "b stop db", "b start db"), (("b", "c"),), (2, 2), "c"
     ),
-    "stop of what waits": Case(
+    "stop of a unit that waits": Case(
         after_a_stop, lambda w: one_by_one(w, "c stop web", "b start db"), (("b", ""),), (2, 1)
     ),
     "stop of an instance that waits": Case(
@@ -174,19 +174,19 @@ CASES = {
         partial(pair, "binds_to"), lambda w: w["b"].services.crash(u("db")), (("b", "c"),), (2, 2)
     ),
     "power loss": Case(pair, lambda w: w["b"].power_cut(), (("a", "c"),)),
-    "start of what runs everywhere": Case(
+    "start of a per-node unit": Case(
         partial(pair, per_node="db", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
         (("ab", "c"),),
     ),
-    "stop of what runs everywhere": Case(
+    "stop of a per-node unit": Case(
         partial(pair, per_node="db"),
         lambda w: w.synodctl("c", StopUnits(unit=u("db"), is_waiting=False)), (("", ""), ("ab", "c")),
         (2, 1),
     ),
-    "restart below what runs everywhere": Case(
+    "restart of the provider of a per-node unit": Case(
         partial(pair, per_node="web"), lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),)
     ),
-    "start of what runs everywhere, on one node": Case(
+    "start of a per-node unit, on one node": Case(
         partial(pair, per_node="web", is_up=False), lambda w: w.systemctl("c", "start", u("web")),
         (("b", "c"),), (1, 1),
     ),
@@ -198,7 +198,7 @@ CASES = {
         partial(with_command, is_again=True), lambda w: w.systemctl("c", "start", u("web")),
         (("", "c"),), (2, 2),
     ),
-    "restart of what it is part of": Case(
+    "restart of the unit that it is part of": Case(
         partial(running, on("db", "b"), on("web", "c", part_of="db"), names="db web"),
         lambda w: w.systemctl("b", "restart", u("db")), (("b", "c"),), (2, 2),
     ),
@@ -230,7 +230,7 @@ def test_an_agent_may_die_after_any_step(monkeypatch: pytest.MonkeyPatch, name: 
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_the_boot_has_asked_for_outlives_its_agent(instances: int | None) -> None:
+def test_a_start_at_boot_survives_an_agent_restart(instances: int | None) -> None:
     world = cluster(on("db", "a", instances=instances))
     world.run(3 * SEC)
     world["a"].enabled = [u("db")]
@@ -255,8 +255,8 @@ def test_a_start_that_waits_for_a_conflicting_unit_to_go_outlives_its_agent(
     assert (start.status, where(world, "db"), where(world, "web")) == (0, "", "c")
 
 
-def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
-    world = impatient(5 * SEC, start_usec=20 * SEC)
+def test_an_agent_restart_does_not_extend_a_gate_timeout() -> None:
+    world = with_gate_timeout(5 * SEC, start_usec=20 * SEC)
     start = world.systemctl("c", "start", u("web"))
     world.run(4 * SEC)
     world["c"].kill_agent()
@@ -266,7 +266,7 @@ def test_a_gate_has_no_more_time_for_the_end_of_its_agent() -> None:
 
 def test_a_start_that_runs_out_of_time_before_its_new_agent_has_a_log_stays_a_request() -> None:
     """Seed 2955."""
-    world = impatient(2 * SEC, start_usec=4 * SEC)
+    world = with_gate_timeout(2 * SEC, start_usec=4 * SEC)
     start = world.systemctl("c", "start", u("web"))
     world.run(100 * MSEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
@@ -289,7 +289,7 @@ def test_a_start_long_after_one_that_had_lost_its_agent_is_a_request_of_its_own(
     assert systemctl(world, "c", "start", "web").status == 0
 
 
-def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment() -> None:
+def test_a_start_canceled_without_an_agent_never_runs() -> None:
     world = with_slow_db()
     world.systemctl("c", "start", u("web"))
     world.run(900 * MSEC)
@@ -306,7 +306,7 @@ def test_a_start_that_is_called_off_without_an_agent_does_not_run_for_a_moment()
 
 
 @pytest.mark.parametrize("msec", range(0, 300, 20))
-def test_a_new_agent_does_not_take_somebody_s_stop_for_its_own_request_and_call_it_off(msec: int) -> None:
+def test_a_new_agent_does_not_cancel_another_client_s_stop_request(msec: int) -> None:
     """Seed 89363: the start is cancelled before its gate asks again."""
     world = running(on("db", "b"), on("web", "c", instances=None, requires="db", after="db"), names="")
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
@@ -315,16 +315,16 @@ def test_a_new_agent_does_not_take_somebody_s_stop_for_its_own_request_and_call_
     world["c"].is_agent_wanted = False
     world["c"].kill_agent()
     synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=False))
-    word, world["c"].news_usec = row(world, "web").revision, 20 * MSEC
+    revision, world["c"].news_usec = row(world, "web").revision, 20 * MSEC
     world.network.heal_all()
     world.run(msec * MSEC)
     world["c"].is_agent_wanted = True
     world["c"].start_agent()
     world.run(5 * SEC)
-    assert (where(world, "web"), row(world, "web").revision) == ("", word)
+    assert (where(world, "web"), row(world, "web").revision) == ("", revision)
 
 
-def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_called_off_by_the_next_agent() -> None:
+def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_canceled_by_the_next_agent() -> None:
     """Seed 60."""
     world = with_slow_db()
     start, specs = world.systemctl("c", "start", u("web")), dict(world["c"].specs)
@@ -340,7 +340,7 @@ def test_a_start_that_has_lost_its_annotation_for_a_moment_is_not_called_off_by_
 
 @pytest.mark.parametrize("is_killed_again", [False, True])
 @pytest.mark.parametrize("is_said", [False, True])
-def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_not_called_off(
+def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_not_canceled(
     is_said: bool, is_killed_again: bool
 ) -> None:
     """Seeds 42746 and 51879."""
@@ -364,7 +364,7 @@ def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_n
     assert row(world, "web").desired is Desired.STARTED
 
 
-def test_a_start_that_its_provider_has_cancelled_is_not_called_off_by_the_next_agent() -> None:
+def test_a_start_that_its_provider_has_cancelled_is_not_canceled_by_the_next_agent() -> None:
     """Seed 17381: the agent dies before it has heard what its own stop of a mirror has done."""
     web = on("web", "c", requires="db slow", after="db slow")
     world = running(on("db", "b"), on("slow", "a"), web, on("other", "c", requires="db"), names="other")
@@ -388,7 +388,7 @@ def without_agent_in_a_start() -> World:
     return world
 
 
-def test_a_start_that_is_called_off_without_an_agent_takes_back_no_later_request() -> None:
+def test_a_start_that_is_canceled_without_an_agent_takes_back_no_later_request() -> None:
     world = without_agent_in_a_start()
     systemctl(world, "c", "stop", "web")
     synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=False))
@@ -409,7 +409,7 @@ def test_a_start_that_a_shutdown_cancels_without_an_agent_stays_a_request() -> N
     assert where(world, "web") == "c"
 
 
-def test_a_start_that_the_boot_is_owed_does_not_undo_a_stop() -> None:
+def test_a_pending_boot_start_does_not_undo_a_stop() -> None:
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=None))
     world["c"].enabled = [u("web")]
     world["c"].power_cut()
@@ -429,7 +429,7 @@ def test_a_saved_state_from_another_node_gives_back_no_grant() -> None:
     assert inherited(NodeName("b"), {}, saved_states) == {}
 
 
-def test_a_command_that_was_done_while_no_agent_looked_is_not_done_again() -> None:
+def test_a_oneshot_that_completed_without_an_agent_is_not_repeated() -> None:
     world = cluster(on("tables", "a"))
     behave(world, "tables", is_brief=True, start_usec=1000)
     world.systemctl("c", "start", u("tables"))
@@ -451,7 +451,7 @@ def without_agent(world: World, node: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize(("key", "runs"), [("binds_to", 2), ("requires", 1)])
-def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(key: str, runs: int) -> None:
+def test_a_bound_unit_goes_down_late_if_its_provider_is_back_before_its_agent(key: str, runs: int) -> None:
     world = pair(key)
     with without_agent(world, "c"):
         world["b"].services.crash(u("db"))
@@ -461,7 +461,7 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(k
     assert world["c"].services.runs(u("web")) == runs
 
 
-def test_what_is_bound_goes_down_late_if_its_node_was_cut_off() -> None:
+def test_a_bound_unit_goes_down_late_if_its_node_was_cut_off() -> None:
     world = pair("binds_to", per_node="web")
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
     world.run(SEC)
@@ -472,7 +472,7 @@ def test_what_is_bound_goes_down_late_if_its_node_was_cut_off() -> None:
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
 
 
-def test_what_is_bound_goes_down_late_if_its_manager_took_no_job_in_time() -> None:
+def test_a_bound_unit_goes_down_late_if_its_manager_took_no_job_in_time() -> None:
     world = pair("binds_to")
     world["c"].reexecute(400 * MSEC)
     world["b"].services.crash(u("db"))
@@ -481,7 +481,7 @@ def test_what_is_bound_goes_down_late_if_its_manager_took_no_job_in_time() -> No
 
 
 @pytest.mark.parametrize("keys", [{"starts_first": True}, {"instances": 2}])
-def test_another_epoch_is_no_end_where_two_copies_may_overlap(keys: dict[str, object]) -> None:
+def test_a_new_epoch_implies_no_stop_if_two_copies_may_overlap(keys: dict[str, object]) -> None:
     world = running(on("db", "a", "b", **keys), on("web", "c", binds_to="db", after="db"), names="")
     synodctl(world, "a", Drain(node=NodeName("b"), is_drained=True))
     systemctl(world, "c", "start", "web")
@@ -493,7 +493,7 @@ def test_another_epoch_is_no_end_where_two_copies_may_overlap(keys: dict[str, ob
     assert (where(world, "db"), world["c"].services.runs(u("web"))) == ("b", 1)
 
 
-def test_what_is_bound_goes_down_once_though_another_one_is_slow_to() -> None:
+def test_a_bound_unit_stops_once_although_another_stops_slowly() -> None:
     """The start of the one cancels the stop of the target that the other still holds up."""
     bound = {"binds_to": "db", "after": "db"}
     world = running(on("db", "b"), on("web", "c", **bound), on("slow", "c", **bound), names="web slow")
@@ -503,7 +503,7 @@ def test_what_is_bound_goes_down_once_though_another_one_is_slow_to() -> None:
     assert [world["c"].services.runs(u(name)) for name in ("web", "slow")] == [2, 2]
 
 
-def test_what_is_part_of_two_instances_runs_on_while_one_has_no_agent_and_the_other_stops() -> None:
+def test_a_part_of_two_instances_keeps_running_while_one_has_no_agent_and_the_other_stops() -> None:
     world = running(on("db", "a", "b", instances=None), on("web", "c", part_of="db"), names="web")
     synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True))
     world.run(SEC)
@@ -512,7 +512,7 @@ def test_what_is_part_of_two_instances_runs_on_while_one_has_no_agent_and_the_ot
     assert (where(world, "db"), where(world, "web"), world["c"].services.runs(u("web"))) == ("a", "c", 1)
 
 
-def test_a_start_of_what_runs_on_all_other_nodes_reaches_one_without_an_agent() -> None:
+def test_a_per_node_start_reaches_a_node_without_an_agent() -> None:
     world = pair(per_node="db")
     systemctl(world, "a", "stop", "db")
     with without_agent(world, "a"):
@@ -520,7 +520,7 @@ def test_a_start_of_what_runs_on_all_other_nodes_reaches_one_without_an_agent() 
     assert where(world, "db") == "ab"
 
 
-def test_on_success_follows_a_stop_though_no_agent_has_told_the_log_that_the_unit_ran() -> None:
+def test_on_success_follows_a_stop_although_the_run_was_never_reported() -> None:
     world = running(on("db", "b", on_success="web"), on("web", "c"), names="")
     world.synodctl("c", StartUnits(unit=u("db"), is_waiting=False))
     world.run_until(lambda: where(world, "db") == "b", "db runs")
@@ -530,7 +530,7 @@ def test_on_success_follows_a_stop_though_no_agent_has_told_the_log_that_the_uni
     assert (where(world, "db"), where(world, "web")) == ("", "c")
 
 
-def test_what_was_stopped_while_there_was_no_agent_is_not_started_by_the_next() -> None:
+def test_a_unit_stopped_without_an_agent_is_not_started_by_the_next_agent() -> None:
     world = pair()
     world["c"].stop_agent()
     world.run(3 * SEC)
@@ -543,7 +543,7 @@ def test_what_was_stopped_while_there_was_no_agent_is_not_started_by_the_next() 
 
 
 @pytest.mark.parametrize("verb", ["start", "stop"])
-def test_a_word_on_what_runs_everywhere_is_not_carried_out_by_two_agents(verb: str) -> None:
+def test_a_request_for_a_per_node_unit_is_not_executed_by_two_agents(verb: str) -> None:
     """What an administrator has done to one instance since then stands."""
     world = pair(per_node="db")
     if verb == "start":

@@ -30,7 +30,9 @@ def prepare(world: World, verbs: str) -> None:
 @pytest.mark.parametrize("key", ["binds_to", "stop_propagated_from"])
 @pytest.mark.parametrize(("verbs", "place"), [("", "c"), ("start stop", "c"), ("start", "")])
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_crash_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs: str, place: str) -> None:
+def test_a_crash_propagates_only_through_running_units(
+    instances: int, key: str, verbs: str, place: str
+) -> None:
     world = chain(key, instances)
     prepare(world, verbs)
     world["a"].services.crash(u("db"))
@@ -48,7 +50,7 @@ def test_a_start_that_fails_with_its_provider_stops_no_part(instances: int | Non
     assert (where(world, "app"), world["c"].services.runs(u("app"))) == ("c", 1)
 
 
-def test_what_is_part_of_an_instance_stays_down_though_the_agent_ends_right_after_the_stop() -> None:
+def test_a_part_of_an_instance_stays_down_if_the_agent_dies_right_after_the_stop() -> None:
     world = cluster(on("web", "b", instances=None), on("app", "c", part_of="web", after="web"))
     for node, name in ("b", "web"), ("c", "app"):
         systemctl(world, node, "start", name)
@@ -59,7 +61,7 @@ def test_what_is_part_of_an_instance_stays_down_though_the_agent_ends_right_afte
     assert where(world, "app") == ""
 
 
-def test_what_is_part_of_an_instance_stays_down_though_the_log_hears_of_that_first() -> None:
+def test_a_part_of_an_instance_stays_down_if_its_own_stop_is_logged_first() -> None:
     world = chain("binds_to", None)
     for node, name in ("b", "web"), ("c", "app"):
         systemctl(world, node, "start", name)
@@ -70,7 +72,7 @@ def test_what_is_part_of_an_instance_stays_down_though_the_log_hears_of_that_fir
     assert (where(world, "app"), world["c"].services.runs(u("app"))) == ("", 1)
 
 
-def test_what_would_stop_with_a_unit_that_it_wants_starts_though_that_fails() -> None:
+def test_a_unit_starts_although_a_wanted_unit_that_propagates_stops_fails() -> None:
     world = cluster(on("db", "a"), on("web", "b", wants="db", after="db", stop_propagated_from="db"))
     world.run(3 * SEC)
     behave(world, "db", failures=1)
@@ -82,7 +84,9 @@ def test_what_would_stop_with_a_unit_that_it_wants_starts_though_that_fails() ->
 @pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
 @pytest.mark.parametrize(("verbs", "place"), [("", "c"), ("start stop", "c"), ("start", "")])
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_stop_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs: str, place: str) -> None:
+def test_a_stop_propagates_only_through_running_units(
+    instances: int, key: str, verbs: str, place: str
+) -> None:
     """PID 1 drops the job of a unit that is down, and with it what only that job has pulled in."""
     world = chain(key, instances)
     prepare(world, verbs)
@@ -96,7 +100,7 @@ def test_a_stop_goes_on_only_by_way_of_what_runs(instances: int, key: str, verbs
 
 
 @pytest.mark.parametrize(("verbs", "reloads"), [("", 0), ("start", 1)])
-def test_a_reload_goes_on_only_by_way_of_what_runs(verbs: str, reloads: int) -> None:
+def test_a_reload_propagates_only_through_running_units(verbs: str, reloads: int) -> None:
     web, app = on("web", "b", reload_propagated_from="db"), on("app", "c", reload_propagated_from="web")
     world = cluster(on("db", "a"), web, app)
     prepare(world, verbs)
@@ -106,7 +110,7 @@ def test_a_reload_goes_on_only_by_way_of_what_runs(verbs: str, reloads: int) -> 
 
 
 @pytest.mark.parametrize(("node", "desired"), [("a", Desired.STOPPED), ("b", Desired.STARTED)])
-def test_a_stop_where_a_command_has_ended_is_a_word(node: str, desired: Desired) -> None:
+def test_a_stop_of_a_completed_oneshot_is_a_request(node: str, desired: Desired) -> None:
     world = cluster(on("db", "a"))
     behave(world, "db", is_brief=True)
     systemctl(world, "a", "start", "db")
@@ -118,7 +122,7 @@ def test_a_stop_where_a_command_has_ended_is_a_word(node: str, desired: Desired)
 
 
 @pytest.mark.parametrize(("node", "place"), [("a", ""), ("b", "c")])
-def test_a_stop_where_a_unit_has_failed_holds_what_is_part_of_it(node: str, place: str) -> None:
+def test_a_stop_of_a_failed_unit_keeps_its_parts_down(node: str, place: str) -> None:
     """That was stopped, and started again at once."""
     world = cluster(on("db", "a", failure_limit=0), on("app", "c", part_of="db"))
     prepare(world, "")

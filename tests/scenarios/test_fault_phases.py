@@ -49,7 +49,7 @@ def spec_of(unit: str, text: str) -> UnitSpec:
     return annotation.spec
 
 
-class Theatre:
+class FaultCluster:
     """One cluster, in which a fault meets all phases."""
 
     def __init__(self, fault: Fault) -> None:
@@ -98,7 +98,7 @@ class Theatre:
             for phase in phases
         }
 
-    def strike(self) -> None:
+    def inject_fault(self) -> None:
         for node in self.fault.kills:
             self.world[node].kill_agent()
         if self.fault.darkens:
@@ -127,7 +127,7 @@ class Theatre:
         world.run(200 * MSEC)
         assert self.state(*_moment(RETURNING)) == RETURNING.moment[1]
         struck = world.clock.now
-        self.strike()
+        self.inject_fault()
         typed |= self.type(LATE)
         world.run((TIMEOUT_SEC + STOP_SEC + 1) * SEC)
         answers = {phase: tuple(_answer(call, struck) for call in typed[phase]) for phase in PHASES}
@@ -194,6 +194,6 @@ def _answer(call: Call, struck: int) -> Answer:
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
 def test_a_fault_in_every_phase(fault: Fault) -> None:
-    outcomes = Theatre(fault).play()
+    outcomes = FaultCluster(fault).play()
     found = {phase.name: complaints(phase, fault, outcome) for phase, outcome in outcomes.items()}
     assert not any(found.values()), found

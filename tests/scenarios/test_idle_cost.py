@@ -56,7 +56,7 @@ def test_a_leader_has_no_timer_but_for_heartbeats_and_leases() -> None:
 
 
 @pytest.mark.parametrize("nodes", ["abc", "abcdefghi"])
-def test_the_leader_looks_at_all_nodes_no_more_often_when_there_are_more(nodes: str) -> None:
+def test_the_leader_checks_each_node_no_more_often_in_a_larger_cluster(nodes: str) -> None:
     world = cluster(DB, nodes=nodes)
     world.run(5 * SEC)
     with cProfile.Profile() as calls:
@@ -68,31 +68,33 @@ def test_the_leader_looks_at_all_nodes_no_more_often_when_there_are_more(nodes: 
 
 
 @pytest.fixture
-def spared(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
+def shortened_steps(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
     """Let all parts look after each step that may have ended with the log: they must find nothing to do."""
-    inner, seen = Node.step, list[events.Event]()
+    inner, checked = Node.step, list[events.Event]()
 
     def step(node: Node, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         effects = inner(node, event, now)
-        is_judging = (
+        has_waiters = (
             node._components.start_requests.deadline is not None
         )  # who waits is looked at by the clock
-        if events.is_for_the_log(event) and not is_judging:
-            seen.append(event)
+        if events.is_for_the_log(event) and not has_waiters:
+            checked.append(event)
             assert inner(node, events.ClientGone(client=0), now) == (), event
         return effects
 
     monkeypatch.setattr(Node, "step", step)
-    return seen
+    return checked
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_step_that_ends_with_the_log_leaves_nothing_undone(seed: int, spared: list[events.Event]) -> None:
+def test_a_step_that_ends_with_the_log_leaves_nothing_undone(
+    seed: int, shortened_steps: list[events.Event]
+) -> None:
     play(make_fuzz_run(seed))
-    assert len(spared) > 100
+    assert len(shortened_steps) > 100
 
 
-def test_the_news_of_a_commit_goes_with_the_plan_that_follows_from_it() -> None:
+def test_a_commit_is_sent_together_with_the_resulting_plan() -> None:
     world = cluster(on("db", "b", "c", prefer="b:9"))
     world.run(3 * SEC)
     assert systemctl(world, "b", "start", "db").status == 0

@@ -11,30 +11,30 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.engine.protocol.requests import Drain, MoveTo
 from tests.scenarios.helpers import MSEC, SEC, synodctl, u, where
-from tests.scenarios.random_units import KEYS, NEEDS, PULLS, STOPS, UNITS, Mixture
+from tests.scenarios.random_units import KEYS, NEEDS, PULLS, STOPS, UNITS, RandomUnits
 
 LAYOUTS: Final = ("abc", "abc", "abb", "aab", "aba", "aaa")
 CHANGES: Final = ("move", "move", "drain", "reboot", "power loss")
 
 
-def play(mixture: Mixture) -> None:
+def play(units: RandomUnits) -> None:
     for _ in range(16):
-        mixture.do(*mixture.draw())
+        units.do(*units.draw())
 
 
-class Troubled(Mixture):
+class WithFaults(RandomUnits):
     """Something happens to a node while most commands are under way; they mean the same."""
 
-    def _type(self, command: str, name: str) -> None:
+    def _run_command(self, command: str, name: str) -> None:
         kind, node = self._pick(("", "", "kill", "kill", "reset", "reload", "freeze")), self._pick("abc")
         delay = self.rng.below((1, 15, 60, 150)[self.rng.below(4)]) * MSEC
         if kind and (kind, node, command.split()[0]) != ("kill", "a", "synodctl"):  # that would hang up
-            self.typed.append(f"[{kind} {node} after {delay // MSEC} ms]")
-            self.world.clock.after(delay, partial(self._befall, kind, node))
-        super()._type(command, name)
+            self.history.append(f"[{kind} {node} after {delay // MSEC} ms]")
+            self.world.clock.after(delay, partial(self._inject, kind, node))
+        super()._run_command(command, name)
         self.world.run(2 * SEC)
 
-    def _befall(self, kind: str, node: str) -> None:
+    def _inject(self, kind: str, node: str) -> None:
         machine = self.world[node]
         if kind == "kill":
             machine.kill_agent()
@@ -47,7 +47,7 @@ class Troubled(Mixture):
                 self.world.network.reset(NodeName(node), NodeName(other))
 
 
-class Moving(Mixture):
+class WithMoves(RandomUnits):
     """Exclusive units may run anywhere. What ran before a move runs after it, and nothing else restarts."""
 
     def _nodes(self, name: str) -> str:
@@ -71,20 +71,20 @@ class Moving(Mixture):
         here = {name} if command == "move" else {unit for unit in up if self.homes[unit] == home}
         if command != "drain" and not here.isdisjoint(self.per_node):
             return  # whether an instance comes back after a boot hangs on how it was started
-        falling = self.above(here - set(self.per_node), up)
-        is_stranded = not self.below(falling, NEEDS, but=up - falling) <= up
+        stopping = self.dependents(here - set(self.per_node), up)
+        is_stranded = not self.dependencies(stopping, NEEDS, but=up - stopping) <= up
         if is_stranded and command != "move":
             return
-        self.typed.append(f"{command} {name} on {home}")
-        self._send_away(command, name, ExitStatus.REFUSED if is_stranded else ExitStatus.SUCCESS)
+        self.history.append(f"{command} {name} on {home}")
+        self._relocate(command, name, ExitStatus.REFUSED if is_stranded else ExitStatus.SUCCESS)
         assert self.up() == up, f"{self}: up are {self.up()}"
         started = self.started_since(before)
-        most = dict.fromkeys(() if is_stranded else falling, 1)
+        most = dict.fromkeys(() if is_stranded else stopping, 1)
         # The loss of a node is no job: what is not bound runs on.
         is_right = started.items() <= most.items() if command == "power loss" else started == most
         assert is_right, f"{self}: started were {started}"
 
-    def _send_away(self, command: str, name: str, status: ExitStatus) -> None:
+    def _relocate(self, command: str, name: str, status: ExitStatus) -> None:
         world, home = self.world, NodeName(self.homes[name])
         if command == "move":
             target = NodeName(self._pick("abc".replace(home, "")))
@@ -104,40 +104,49 @@ class Moving(Mixture):
         world.run(4 * SEC)
 
 
-class Contested(Mixture):
+class WithConflicts(RandomUnits):
     """A start also stops rivals, for good; and what is upheld comes back by itself."""
 
     keys = (*KEYS, "conflicts", "conflicts", "upholds", "upholds")
 
     def conflicts(self, units: set[str]) -> set[str]:
         pairs = [(edge.unit, edge.other) for edge in self.edges if edge.key == "conflicts"]
-        return {one for pair in pairs for unit, one in (pair, pair[::-1]) if unit in units}
+        return {other for pair in pairs for unit, other in (pair, pair[::-1]) if unit in units}
 
     def upheld(self, units: set[str]) -> set[str]:
         return {edge.other for edge in self.edges if edge.key == "upholds" and edge.unit in units}
 
     def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
         """Also where a unit is at odds with itself, and the stop that Upholds= cancels at once."""
-        groups = (self.below([unit], (*PULLS, *STOPS)) for unit in UNITS)
+        groups = (self.dependencies([unit], (*PULLS, *STOPS)) for unit in UNITS)
         is_futile = command == "synodctl stop" and name in self.per_node and name in self.upheld(up)
-        is_absurd = any(self.conflicts(group) & group for group in groups)
-        return is_futile or is_absurd or super()._is_left_out(command, name, up)
+        is_contradictory = any(self.conflicts(group) & group for group in groups)
+        return is_futile or is_contradictory or super()._is_left_out(command, name, up)
 
     def _check(self, verb: str, name: str, up: set[str], started: dict[str, int]) -> None:
         ended, now = self._ended(verb, name, up), self.up()
         jobs = {"start": {name}, "restart": ended | {name}}.get(verb, set())
-        due = self.below(jobs, PULLS, but=up - jobs)
-        ousted = up & self.above(self.conflicts(due) & up, up)
-        may_go = ended | (up & self.above(self.conflicts(self.below(jobs | self.waiting, PULLS)), up))
-        self.waiting = (self.waiting | ended | (up - now)) - self.conflicts(due)
+        required = self.dependencies(jobs, PULLS, but=up - jobs)
+        displaced = up & self.dependents(self.conflicts(required) & up, up)
+        may_go = ended | (
+            up & self.dependents(self.conflicts(self.dependencies(jobs | self.waiting, PULLS)), up)
+        )
+        self.waiting = (self.waiting | ended | (up - now)) - self.conflicts(required)
         self.waiting -= {name} if verb != "kill-agent" else set()
         upheld = self.upheld(now | self.waiting)  # what is to come back upholds already
-        may_come = self.below(self.waiting | due | upheld, PULLS) if due or upheld else set()
-        assert (up - may_go) | due <= now <= (up - ended - ousted) | may_come, f"{self}: up are {now}"
+        may_come = (
+            self.dependencies(self.waiting | required | upheld, PULLS) if required or upheld else set()
+        )
+        assert (up - may_go) | required <= now <= (up - ended - displaced) | may_come, (
+            f"{self}: up are {now}"
+        )
         assert not self.conflicts(now) & now, f"{self}: up are {now}"
         assert started.items() <= dict.fromkeys(now - (up - may_go), 1).items(), f"{self}: started {started}"
         if verb == "stop" and name in up & self.upheld(now - set(self.per_node)):
-            is_able = not self.conflicts(self.below([name], PULLS)) and self.below([name], NEEDS) <= up
+            is_able = (
+                not self.conflicts(self.dependencies([name], PULLS))
+                and self.dependencies([name], NEEDS) <= up
+            )
             assert name in now or not is_able, f"{self}: {name} is not upheld"
         self.waiting -= now
 
@@ -149,23 +158,23 @@ class Contested(Mixture):
         *zip(range(30, 42), itertools.cycle(("abb", "aab", "aba", "aaa"))),
     ],
 )
-def test_each_command_does_what_it_says_whatever_the_keys(seed: int, nodes: str) -> None:
-    play(Mixture(seed, nodes))
+def test_commands_have_their_documented_effect_with_any_keys(seed: int, nodes: str) -> None:
+    play(RandomUnits(seed, nodes))
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_so_it_does_when_something_happens_to_a_node_meanwhile(seed: int) -> None:
-    play(Troubled(seed, LAYOUTS[seed % len(LAYOUTS)]))
+def test_commands_have_their_documented_effect_during_faults(seed: int) -> None:
+    play(WithFaults(seed, LAYOUTS[seed % len(LAYOUTS)]))
 
 
 @pytest.mark.parametrize("seed", [*range(10), 89, 100])
-def test_a_move_restarts_what_goes_along_and_leaves_nothing_down(seed: int) -> None:
-    mixture = Moving(seed, LAYOUTS[seed % len(LAYOUTS)])
+def test_a_move_restarts_the_dependents_and_leaves_no_unit_down(seed: int) -> None:
+    units = WithMoves(seed, LAYOUTS[seed % len(LAYOUTS)])
     for name in UNITS:
-        mixture.do("start", name)
-    play(mixture)
+        units.do("start", name)
+    play(units)
 
 
 @pytest.mark.parametrize("seed", [*range(12), 16, 28, 39])
-def test_a_start_stops_conflicting_units_and_only_what_is_upheld_comes_back(seed: int) -> None:
-    play(Contested(seed, LAYOUTS[seed % len(LAYOUTS)]))
+def test_a_start_stops_conflicting_units_and_only_upheld_units_return(seed: int) -> None:
+    play(WithConflicts(seed, LAYOUTS[seed % len(LAYOUTS)]))

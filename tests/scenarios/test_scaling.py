@@ -13,7 +13,7 @@ from synod.planner.units.plan import decide
 from tests.scenarios.helpers import SEC, behave, cluster, node_of, on, spec, systemctl, u
 
 
-def questions_for_each(width: int) -> float:
+def lookups_per_provider(width: int) -> float:
     """Return how often the nodes ask where a unit is up, which all that looks at providers does."""
     names = [f"part{number}" for number in range(width)]
     parts = " ".join(names)
@@ -26,7 +26,7 @@ def questions_for_each(width: int) -> float:
 
 
 def test_four_times_the_providers_cost_little_more_for_each() -> None:
-    few, many = questions_for_each(15), questions_for_each(60)
+    few, many = lookups_per_provider(15), lookups_per_provider(60)
     assert many < 1.2 * few
 
 
@@ -44,11 +44,11 @@ def stop_many(width: int) -> Counter[object]:
 
 
 def test_a_barrier_costs_no_more_when_many_wait() -> None:
-    few, many = (stop_many(width)[StopBarriers._audience.__code__] / width for width in (10, 40))
+    few, many = (stop_many(width)[StopBarriers._nodes_to_ask.__code__] / width for width in (10, 40))
     assert many < 1.2 * few
 
 
-def test_a_stop_does_not_have_the_planner_look_at_all_that_runs() -> None:
+def test_a_stop_does_not_make_the_planner_check_every_running_unit() -> None:
     calls = stop_many(5)
     assert calls[decide.__code__] > 0
     assert calls[Placer.__init__.__code__] == 0
@@ -68,7 +68,7 @@ def compared_for_a_stop(width: int) -> int:
     return sum(one.callcount for one in calls.getstats() if one.code is Reporter._is_news.__code__)
 
 
-def test_a_report_does_not_look_at_what_has_not_changed() -> None:
+def test_a_report_skips_unchanged_units() -> None:
     assert 0 < compared_for_a_stop(60) <= compared_for_a_stop(10)
 
 

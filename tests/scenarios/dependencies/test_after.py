@@ -39,7 +39,7 @@ def test_a_start_waits_for_an_instance_that_systemctl_has_started(verb: str, ins
 
 
 @pytest.mark.parametrize("key", ["part_of", "stop_propagated_from"])
-def test_what_restarts_with_an_instance_comes_up_after_it(key: str) -> None:
+def test_a_unit_that_restarts_with_an_instance_comes_up_after_it(key: str) -> None:
     world = cluster(on("db", "b", instances=None), on("web", "c", **{key: "db", "after": "db"}))
     systemctl(world, "b", "start", "db")
     systemctl(world, "c", "start", "web")
@@ -90,7 +90,7 @@ def test_an_instance_is_waited_for_while_its_restart_waits() -> None:
 
 
 @pytest.mark.parametrize("key", ["requires", "binds_to"])
-def test_what_requires_a_unit_waits_for_its_next_try(key: str) -> None:
+def test_a_dependent_waits_for_the_next_attempt_of_its_provider(key: str) -> None:
     world = cluster(on("db", "b"), on("web", "c", **{key: "db"}, after="db"))
     behave(world, "db", failures=1, restart_usec=2 * SEC)
     assert systemctl(world, "c", "start", "web").status == 0
@@ -147,7 +147,7 @@ def test_a_stop_that_is_stuck_holds_up_no_start() -> None:
     assert row(world, "old").grants
 
 
-def test_the_start_of_an_instance_that_others_come_after_is_told_at_once() -> None:
+def test_the_start_of_an_instance_with_units_ordered_after_it_is_reported_at_once() -> None:
     """Seed 75702: other observations are gathered for a tenth of a second after the agent has them."""
     world = cluster(on("db", "b", instances=None), on("web", "c", after="db"))
     world.run(3 * SEC)

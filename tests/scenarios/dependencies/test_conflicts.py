@@ -25,7 +25,7 @@ def start(world: World, name: str) -> None:
 @pytest.mark.parametrize("key", ["wants", "requires_any"])
 @pytest.mark.parametrize("names", ["old new", "new old"])
 @pytest.mark.parametrize("running", ["", "old", "new"])
-def test_of_two_that_are_wanted_the_one_that_says_so_runs(
+def test_of_two_wanted_units_the_one_that_declares_the_conflict_runs(
     instances: int | None, key: str, names: str, running: str
 ) -> None:
     world = conflicts(on("web", "c", instances=instances, after=names, **{key: names}))
@@ -38,7 +38,7 @@ def test_of_two_that_are_wanted_the_one_that_says_so_runs(
 
 
 @INSTANCES
-def test_what_is_required_beats_what_is_wanted(instances: int | None) -> None:
+def test_a_required_unit_wins_over_a_wanted_unit(instances: int | None) -> None:
     world = conflicts(on("web", "c", instances=instances, requires="old", wants="new", after="old new"))
     start(world, "web")
     assert [where(world, name) for name in ("old", "new", "web")] == ["a", "", "c"]

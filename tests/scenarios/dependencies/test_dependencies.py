@@ -37,7 +37,7 @@ def both(world: World) -> World:
     return world
 
 
-COMPANIONS = [
+STOP_PROPAGATING = [
     {"part_of": "db"}, {"stop_propagated_from": "db"}, {"requisite": "db"},
     {"part_of": "db", "after": "db"}, {"requisite": "db", "after": "db"},
 ]  # fmt: skip
@@ -60,7 +60,7 @@ def test_requisite_starts_nothing_and_fails_at_once() -> None:
     assert places(world) == ("a", ""), "a start that failed is no wish"
 
 
-def test_requisite_waits_for_what_is_starting() -> None:
+def test_requisite_waits_for_a_starting_unit() -> None:
     world = pair(requisite="db", after="db")
     behave(world, "db", start_usec=SEC)
     start = world.systemctl("a", "start", u("db"))
@@ -70,7 +70,7 @@ def test_requisite_waits_for_what_is_starting() -> None:
     assert places(world) == ("a", "b")
 
 
-def test_a_start_fails_that_requires_what_has_no_requisite() -> None:
+def test_a_start_fails_if_a_required_unit_lacks_its_requisite() -> None:
     world = cluster(on("db", "a"), on("web", "b", requisite="db"), on("app", "c", requires="web"),
                     on("all", "c", wants="web"))  # fmt: skip
     world.run(3 * SEC)
@@ -84,8 +84,8 @@ def test_a_start_fails_that_requires_what_has_no_requisite() -> None:
 # Going down together
 
 
-@pytest.mark.parametrize("keys", COMPANIONS, ids=str)
-def test_a_stop_takes_along_and_is_no_request(keys: dict[str, str]) -> None:
+@pytest.mark.parametrize("keys", STOP_PROPAGATING, ids=str)
+def test_a_propagated_stop_is_not_a_request(keys: dict[str, str]) -> None:
     world = both(pair(**keys))
     order = Order(world)
     assert systemctl(world, "a", "stop", "db").status == 0
@@ -99,7 +99,7 @@ def test_a_stop_takes_along_and_is_no_request(keys: dict[str, str]) -> None:
     becomes(world, lambda: places(world) == ("a", "b"), "both are back")
 
 
-@pytest.mark.parametrize("keys", COMPANIONS, ids=str)
+@pytest.mark.parametrize("keys", STOP_PROPAGATING, ids=str)
 def test_a_restart_restarts_both_once(keys: dict[str, str]) -> None:
     world = both(pair(**keys))
     order = Order(world)
@@ -109,7 +109,7 @@ def test_a_restart_restarts_both_once(keys: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("keys", [{"part_of": "db"}, {"stop_propagated_from": "db"}], ids=str)
-def test_what_went_down_with_another_unit_can_be_started_alone(keys: dict[str, str]) -> None:
+def test_a_unit_stopped_by_propagation_can_be_started_alone(keys: dict[str, str]) -> None:
     world = both(pair(**keys))
     systemctl(world, "a", "stop", "db")
     assert systemctl(world, "c", "start", "web").status == 0
@@ -135,7 +135,7 @@ def test_a_crash_that_is_recovered_brings_the_other_back() -> None:
     becomes(world, lambda: places(world) == ("a", "b") and "web active b" in order.lines, "both are back")
 
 
-def test_nobody_waits_for_a_unit_that_has_failed_everywhere() -> None:
+def test_nobody_waits_for_a_unit_that_has_failed_on_all_nodes() -> None:
     world = cluster(on("db", "a", instances=None), on("cache", "c", wants="db"), on("web", "b", after="db"))
     assert systemctl(world, "c", "start", "cache").status == 0
     becomes(world, lambda: where(world, "db") == "a", "it is pulled in")
@@ -145,7 +145,7 @@ def test_nobody_waits_for_a_unit_that_has_failed_everywhere() -> None:
     assert (call.status, call.ended - call.begun < SEC) == (0, True)
 
 
-def test_what_went_down_with_a_unit_that_runs_everywhere_comes_back_with_it() -> None:
+def test_a_unit_stopped_with_a_per_node_unit_returns_with_it() -> None:
     world = both(cluster(on("db", "a", instances=None), on("web", "b", stop_propagated_from="db")))
     world.run(SEC)
     world["a"].services.crash(u("db"))
@@ -158,7 +158,7 @@ def test_what_went_down_with_a_unit_that_runs_everywhere_comes_back_with_it() ->
     becomes(world, lambda: places(world) == ("a", "b"), "it comes back with the other one")
 
 
-def test_a_stop_is_propagated_by_who_says_so() -> None:
+def test_propagates_stop_to_stops_the_named_unit() -> None:
     world = both(cluster(on("db", "a", propagates_stop_to="web"), on("web", "b")))
     systemctl(world, "a", "stop", "db")
     world.run(3 * SEC)
@@ -188,7 +188,7 @@ def test_a_group_whose_parts_come_before_it() -> None:
 
 
 @pytest.mark.parametrize("need", ["wants", "requires"])
-def test_two_that_go_down_with_each_other(need: str) -> None:
+def test_two_units_that_propagate_stops_to_each_other(need: str) -> None:
     world = cluster(on("db", "a", part_of="web"), on("web", "b", part_of="db", **{need: "db"}))
     for first, node in (("db", "a"), ("web", "b")):
         systemctl(world, "c", "start", "db")
@@ -235,7 +235,7 @@ def test_a_start_that_needs_two_that_conflict_fails() -> None:
 # What follows from an end
 
 
-def test_a_failure_starts_what_it_is_to_start() -> None:
+def test_a_failure_starts_the_on_failure_units() -> None:
     world = cluster(on("db", "a", on_failure="web", failure_limit=1), on("web", "b"))
     systemctl(world, "a", "start", "db")
     systemctl(world, "a", "stop", "db")
@@ -253,7 +253,7 @@ def test_a_start_that_fails_is_a_failure() -> None:
     becomes(world, lambda: places(world) == ("", "b"), "the failure is dealt with")
 
 
-def test_a_success_starts_what_it_is_to_start() -> None:
+def test_a_success_starts_the_on_success_units() -> None:
     world = cluster(on("db", "a", on_success="web"), on("web", "b"))
     systemctl(world, "c", "start", "db")
     world.run(SEC)
@@ -262,7 +262,7 @@ def test_a_success_starts_what_it_is_to_start() -> None:
     becomes(world, lambda: places(world) == ("", "b"), "the next one runs")
 
 
-def test_a_circle_of_failures_comes_to_an_end() -> None:
+def test_an_on_failure_cycle_ends() -> None:
     world = cluster(on("db", "a", on_failure="web"), on("web", "b", on_failure="db"))
     behave(world, "db", failures=1000)
     behave(world, "web", failures=1000)
@@ -273,7 +273,7 @@ def test_a_circle_of_failures_comes_to_an_end() -> None:
     assert runs == (world["a"].services.runs(u("db")), world["b"].services.runs(u("web"))) == (5, 5)
 
 
-def test_so_does_one_through_a_unit_that_stays_up() -> None:
+def test_a_cycle_through_a_unit_that_stays_up_ends() -> None:
     world = cluster(on("db", "a", on_failure="web"), on("web", "b", wants="db"))
     behave(world, "db", failures=1000)
     systemctl(world, "c", "start", "db")
@@ -284,7 +284,7 @@ def test_so_does_one_through_a_unit_that_stays_up() -> None:
 # Upholds= and StopWhenUnneeded=
 
 
-def test_what_is_upheld_comes_back() -> None:
+def test_an_upheld_unit_returns() -> None:
     world = cluster(on("db", "a"), on("web", "b", upholds="db"))
     assert systemctl(world, "c", "start", "web").status == 0
     becomes(world, lambda: places(world) == ("a", "b"), "both are up")
@@ -297,7 +297,7 @@ def test_what_is_upheld_comes_back() -> None:
     assert places(world) == ("", "")
 
 
-def test_what_is_upheld_and_fails_is_tried_as_often_as_its_limit_says() -> None:
+def test_a_failing_upheld_unit_is_retried_up_to_its_limit() -> None:
     world = cluster(on("db", "a"), on("web", "b", upholds="db"))
     behave(world, "db", failures=1000)
     assert systemctl(world, "c", "start", "web").status == 0
@@ -305,7 +305,7 @@ def test_what_is_upheld_and_fails_is_tried_as_often_as_its_limit_says() -> None:
     assert (places(world), world["a"].services.runs(u("db"))) == (("", "b"), 3)
 
 
-def test_what_nobody_needs_any_more_stops() -> None:
+def test_an_unneeded_unit_stops() -> None:
     world = cluster(on("db", "a", stops_when_unneeded=True), on("web", "b", requires="db", after="db"))
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(3 * SEC)
@@ -316,7 +316,7 @@ def test_what_nobody_needs_any_more_stops() -> None:
     assert order.index("web inactive b") < order.index("db deactivating a")
 
 
-def test_what_nobody_needs_is_up_for_a_moment() -> None:
+def test_an_unneeded_unit_is_up_briefly() -> None:
     world = cluster(on("db", "a", stops_when_unneeded=True))
     assert systemctl(world, "c", "start", "db").status == 0
     becomes(world, lambda: where(world, "db") == "", "it is down")

@@ -57,7 +57,7 @@ def test_it_waits_to_be_recovered(instances: int | None) -> None:
 
 
 @BOTH
-def test_it_crashes_before_its_node_has_heard_of_the_stop(instances: int | None) -> None:
+def test_it_crashes_before_its_node_has_received_the_stop(instances: int | None) -> None:
     world = running(instances, "b")
     world["b"].kill_agent()
     world["b"].services.crash(u("db"))
@@ -90,7 +90,7 @@ def test_its_last_instance_turns_out_to_be_gone(instances: int | None) -> None:
 
 
 @pytest.mark.parametrize("mishap", ["hang", "crash"])
-def test_its_last_instance_goes_down_unheard(mishap: str) -> None:
+def test_its_last_instance_stops_unreported(mishap: str) -> None:
     world = running(1, "b", db=None)
     if mishap == "hang":
         world["b"].reload(world["b"].specs | {u("own"): on("own", "b")})
@@ -105,7 +105,7 @@ def test_its_last_instance_goes_down_unheard(mishap: str) -> None:
     comes_back(world)
 
 
-def test_a_stop_says_which_dependent_it_waits_for() -> None:
+def test_a_stop_shows_which_dependent_it_waits_for() -> None:
     world = running(1, "b")
     behave(world, "web", stop_usec=5 * SEC)
     world["b"].power_cut()
@@ -144,7 +144,7 @@ def test_a_part_stays_that_is_started_while_instances_go_down(instances: int | N
     assert [where(world, name) for name in ("db", "web", "top")] == ["", "", "a"]
 
 
-def test_what_is_upheld_comes_back_though_its_node_was_lost_in_its_stop() -> None:
+def test_an_upheld_unit_returns_although_its_node_was_lost_during_its_stop() -> None:
     world = cluster(on("db", "a", "b", prefer="b:100"), on("web", "c", upholds="db"))
     world.run(1500 * MSEC)
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
@@ -154,12 +154,12 @@ def test_what_is_upheld_comes_back_though_its_node_was_lost_in_its_stop() -> Non
     becomes(world, lambda: where(world, "db") == "a", "db is upheld")
 
 
-def test_what_nobody_needs_is_stopped_also_after_a_stop_that_was_overtaken() -> None:
+def test_an_unneeded_unit_stops_even_after_a_superseded_stop() -> None:
     world = cluster(on("db", "b", stops_when_unneeded=True))
     world.run(1500 * MSEC)
     synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
     world.run(SEC)
     world["b"].kill_agent()
-    for word in (StopUnits, StartUnits):
-        synodctl(world, "a", word(unit=u("db"), is_waiting=False))
+    for request in (StopUnits, StartUnits):
+        synodctl(world, "a", request(unit=u("db"), is_waiting=False))
     becomes(world, lambda: not where(world, "db"), "db is down")

@@ -27,7 +27,7 @@ def targets(world: World) -> tuple[bool, bool]:
 
 
 @pytest.mark.parametrize(("key", "up"), [("wants", (True, False)), ("binds_to", (True, True))])
-def test_it_lingers_when_nobody_needs_it(key: str, up: tuple[bool, bool]) -> None:
+def test_an_unneeded_mirror_lingers(key: str, up: tuple[bool, bool]) -> None:
     """Safety rule 5.7."""
     world = running(key)
     systemctl(world, "c", "stop", "web")
@@ -37,7 +37,7 @@ def test_it_lingers_when_nobody_needs_it(key: str, up: tuple[bool, bool]) -> Non
     assert (targets(world), where(world, "db")) == ((False, False), "b")
 
 
-def test_one_that_lingers_ends_with_its_provider() -> None:
+def test_a_lingering_mirror_stops_with_its_provider() -> None:
     world = running("wants")
     systemctl(world, "c", "stop", "web")
     world.run(SEC)
@@ -45,7 +45,7 @@ def test_one_that_lingers_ends_with_its_provider() -> None:
     assert targets(world) == (False, False)
 
 
-def test_it_comes_for_what_has_started_without_its_provider() -> None:
+def test_a_mirror_starts_for_a_unit_that_started_without_its_provider() -> None:
     world = cluster(on("db", "b"), on("web", "c", wants="db", after="db"))
     behave(world, "db", failures=1)
     systemctl(world, "c", "start", "web")
@@ -55,7 +55,7 @@ def test_it_comes_for_what_has_started_without_its_provider() -> None:
     assert targets(world) == (True, False)
 
 
-def test_what_only_stops_with_a_provider_has_them_too() -> None:
+def test_stop_propagation_alone_also_starts_the_targets() -> None:
     world = running("stop_propagated_from")
     assert targets(world) == (True, True)
     assert UP + u("db") in world["c"].run
@@ -82,7 +82,7 @@ def test_an_await_that_is_later_than_its_gate_does_not_repeat_a_failed_start(
 @pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("after", ["", "db"])
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_command_for_what_runs_brings_back_what_it_wants(
+def test_a_command_for_a_running_unit_starts_its_wanted_units_again(
     instances: int | None, after: str, has_crashed: bool, verb: str
 ) -> None:
     """Its gate is open and asks nobody; behind a mirror that is up no await would either."""
@@ -101,7 +101,7 @@ def test_a_command_for_what_runs_brings_back_what_it_wants(
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
 
 
-def test_one_that_is_required_as_well_outlives_a_crash() -> None:
+def test_a_mirror_that_is_also_required_survives_a_crash() -> None:
     each = on("each", "c", requires="db", after="db", instances=None)
     world = cluster(on("db", "b", failure_limit=0), on("web", "c", wants="db"), each)
     for name in ("web", "each"):
@@ -114,7 +114,7 @@ def test_one_that_is_required_as_well_outlives_a_crash() -> None:
 
 @pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_has_stopped_with_a_provider_can_be_started_without_it(
+def test_a_unit_stopped_with_a_provider_can_be_started_without_it(
     instances: int | None, has_crashed: bool
 ) -> None:
     """It was taken for one that had run on, and stopped again."""
@@ -135,7 +135,7 @@ def test_what_has_stopped_with_a_provider_can_be_started_without_it(
 
 @pytest.mark.parametrize("after", ["", "db"])
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_start_of_what_is_bound_succeeds_after_a_crash(instances: int | None, after: str) -> None:
+def test_a_start_of_a_bound_unit_succeeds_after_a_crash(instances: int | None, after: str) -> None:
     """Behind a mirror that was up the bound target came at once, and its stop cancelled the start."""
     web = on("web", "c", binds_to="db", after=after, instances=instances)
     world = cluster(on("db", "b", failure_limit=0), web)
@@ -147,7 +147,7 @@ def test_a_start_of_what_is_bound_succeeds_after_a_crash(instances: int | None, 
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
 
 
-def test_what_requires_a_provider_and_is_bound_to_it_keeps_no_mirror() -> None:
+def test_a_unit_with_requires_and_binds_to_keeps_no_mirror() -> None:
     web = on("web", "c", requires="db", binds_to="db", after="db", instances=None)
     world = cluster(on("db", "b", failure_limit=0), web)
     systemctl(world, "c", "start", "web")
@@ -171,7 +171,7 @@ def beside_an_instance(instances: int | None) -> World:
 
 @pytest.mark.parametrize("failures", [0, 1])
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_is_bound_can_be_started_behind_a_mirror_that_has_to_stay(
+def test_a_bound_unit_can_be_started_behind_a_mirror_that_has_to_stay(
     instances: int | None, failures: int
 ) -> None:
     world = beside_an_instance(instances)
@@ -220,7 +220,7 @@ def test_a_new_agent_restarts_nothing_for_a_provider_that_runs_behind_a_closed_g
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_new_agent_stops_what_is_bound_to_a_provider_that_has_ended_on_its_node(instances: int) -> None:
+def test_a_new_agent_stops_units_bound_to_a_provider_that_ended_on_its_node(instances: int) -> None:
     web = on("web", "c", requires="db", after="db", instances=instances, failure_limit=0)
     world = cluster(on("db", "b", failure_limit=0), web, on("app", "c", stop_propagated_from="web"))
     for name in ("web", "app"):
@@ -238,7 +238,7 @@ def test_a_new_agent_stops_what_is_bound_to_a_provider_that_has_ended_on_its_nod
 
 @pytest.mark.parametrize("is_back", [False, True])
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_is_bound_can_be_started_beside_an_instance_that_only_stops_along(
+def test_a_bound_unit_can_be_started_beside_an_instance_with_stop_propagation_only(
     instances: int | None, *, is_back: bool
 ) -> None:
     """Its gate is open all the time, for it needs nothing."""

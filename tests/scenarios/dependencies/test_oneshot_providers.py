@@ -45,7 +45,7 @@ def runs(world: World) -> int:
 
 
 @pytest.mark.parametrize("node", "abc")
-def test_what_requires_a_command_starts_when_that_is_done(node: str) -> None:
+def test_a_dependent_starts_when_its_oneshot_has_completed(node: str) -> None:
     world = prepared()
     assert systemctl(world, node, "start", "web").status == 0
     becomes(world, lambda: where(world, "web") == "b", "web runs")
@@ -119,7 +119,7 @@ def test_it_is_done_again_for_a_recovery() -> None:
     becomes(world, lambda: where(world, "web") == "b", "web is recovered")
 
 
-def test_where_a_unit_runs_everywhere_one_word_runs_the_command_once() -> None:
+def test_one_request_for_a_per_node_unit_runs_the_oneshot_once() -> None:
     """The nodes that carry the word out say none of their own."""
     world = cluster(on("tables", "a"), spec("web", instances=None, requires="tables", after="tables"))
     world.run(3 * SEC)
@@ -148,7 +148,7 @@ def test_it_is_done_on_each_node_to_which_the_unit_goes() -> None:
     assert world[where(world, "web")].services.runs(u("tables")) == 1
 
 
-def test_a_unit_moves_with_what_is_done_for_it() -> None:
+def test_a_unit_moves_with_its_oneshot() -> None:
     world, home = together()
     other = next(name for name in "abc" if name != home)
     assert synodctl(world, "c", MoveTo(unit=u("web"), node=NodeName(other))).status == 0
@@ -166,7 +166,7 @@ def test_it_is_not_done_again_for_a_unit_that_moves() -> None:
     assert runs(world) == 1
 
 
-def test_it_is_not_done_again_for_what_leaves_to_make_room() -> None:
+def test_it_is_not_done_again_for_a_unit_that_is_evicted() -> None:
     """It would take that room itself, end, give it back to the one that left, and so on (seed 57572)."""
     world = cluster(
         on("tables", "a", uses="memory:2", priority=2),
@@ -190,7 +190,7 @@ def test_a_provider_that_is_skipped_keeps_nobody_from_starting() -> None:
     assert (runs(world), where(world, "web")) == (0, "b")
 
 
-def test_nor_does_one_that_is_skipped_while_it_is_still_failed_from_its_last_run() -> None:
+def test_a_skipped_provider_that_is_still_failed_blocks_no_start() -> None:
     world = prepared()
     behave(world, "tables", failures=1)
     assert systemctl(world, "b", "start", "web").status != 0
@@ -200,7 +200,7 @@ def test_nor_does_one_that_is_skipped_while_it_is_still_failed_from_its_last_run
     assert world["a"].services.show(u("tables")).active == "failed"
 
 
-def test_a_command_that_fails_keeps_what_requires_it_from_starting() -> None:
+def test_a_failed_oneshot_blocks_its_dependents() -> None:
     world = prepared()
     behave(world, "tables", failures=1)
     assert systemctl(world, "b", "start", "web").status != 0
@@ -209,13 +209,13 @@ def test_a_command_that_fails_keeps_what_requires_it_from_starting() -> None:
 
 
 @pytest.mark.parametrize("key", ["binds_to", "requisite"])
-def test_what_needs_it_to_last_does_not_start(key: str) -> None:
+def test_a_unit_that_needs_it_to_stay_active_does_not_start(key: str) -> None:
     world = prepared(**{key: "tables", "after": "tables"})
     assert systemctl(world, "b", "start", "web").status != 0
     assert where(world, "web") == ""
 
 
-def test_a_unit_is_up_for_others_once_what_it_comes_after_is_given_up_again() -> None:
+def test_a_unit_is_exported_once_the_start_it_is_ordered_after_is_abandoned() -> None:
     """Seed 83276: it came up while that one seemed to come, and nothing told of the end of that."""
     web, app = on("web", "b", requires="tables", after="tables"), on("app", "a", after="web")
     world = cluster(on("tables", "c", instances=None), web, app)
@@ -232,7 +232,7 @@ def test_a_unit_is_up_for_others_once_what_it_comes_after_is_given_up_again() ->
     becomes(world, lambda: node_of(world, "b").readiness.is_up(u("app")), "others know that app is up")
 
 
-def test_a_circle_through_the_end_of_a_command_comes_to_an_end() -> None:
+def test_a_cycle_through_the_end_of_a_oneshot_ends() -> None:
     """Seed 21391: the command's end stopped web and app, whose end asked for web, and so for the command."""
     web = on("web", "b", requires="tables", after="tables", stop_propagated_from="tables")
     app = on("app", "b", requires="web", after="web", on_success="web")
@@ -245,7 +245,7 @@ def test_a_circle_through_the_end_of_a_command_comes_to_an_end() -> None:
     assert runs(world) == CIRCLES_MAX
 
 
-def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> None:
+def test_a_start_skipped_at_boot_without_a_grant_does_not_count_as_completed() -> None:
     """Seed 69110: the grant came before the news of the skip, and what required db started without it."""
     world = cluster(on("db", "a"), on("other", "a"))
     systemctl(world, "a", "start", "other")  # the fuse burns: a gate opens at once
@@ -260,7 +260,7 @@ def test_what_the_boot_skipped_for_want_of_a_grant_has_not_done_its_work() -> No
 
 
 @pytest.mark.parametrize("later_msec", [160, 200, 260, 280])
-def test_nor_has_a_start_that_was_told_of_another_node_just_before_the_grant_came(later_msec: int) -> None:
+def test_a_start_redirected_just_before_its_grant_does_not_count_as_completed(later_msec: int) -> None:
     """The unit was taken for done, and ran nowhere from then on."""
     world = cluster(on("db", "a", "b"), on("other", "a"), seed=later_msec)
     systemctl(world, "a", "start", "other")
@@ -286,7 +286,7 @@ def test_a_start_that_has_waited_for_its_gate_and_comes_to_nothing_is_not_made_a
 
 
 @pytest.mark.parametrize("is_orderly", [True, False])
-def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it(*, is_orderly: bool) -> None:
+def test_a_oneshot_that_runs_again_for_a_failover_stops_conflicting_units(*, is_orderly: bool) -> None:
     """Seed 62523: it waited for the end of a rival that nobody had asked to end."""
     web = on("web", "b", "c", requires="tables", after="tables")
     world = cluster(on("tables", "a"), web, on("backup", "a", instances=None, conflicts="tables"))
@@ -305,7 +305,7 @@ def test_a_command_that_runs_again_for_a_failover_stops_what_conflicts_with_it(*
     assert where(world, "backup") == ""
 
 
-def test_a_start_that_has_joined_the_work_under_way_is_not_called_off_by_its_end() -> None:
+def test_a_start_that_has_joined_the_work_under_way_is_not_canceled_by_its_end() -> None:
     """Seed 81467: its gate was still waiting, for the provider, when the job was gone."""
     world = cluster(on("db", "a", failure_limit=1), on("tables", "b", requires="db", after="db"))
     world.run(3 * SEC)

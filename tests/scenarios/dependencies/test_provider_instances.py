@@ -63,7 +63,7 @@ def test_the_order_holds_while_the_missing_instance_is_starting() -> None:
     assert (systemctl(world, "c", "start", "top").status, where(world, "web")) == (0, "b")
 
 
-def test_the_start_of_an_instance_requests_for_no_other_than_the_one_beside_it() -> None:
+def test_the_start_of_an_instance_requests_only_the_colocated_provider_instance() -> None:
     web = on("web", "b", instances=None, requires="db disk", after="db", colocate_with="db")
     world = cluster(on("db", "a", "b", instances=None), on("disk", "c"), web)  # for disk its gate has to ask
     assert synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=True)).status == 0

@@ -45,7 +45,9 @@ ENDS = [("binds_to", "crash"), ("binds_to", "restart"), ("requires", "restart"),
 
 @pytest.mark.parametrize(("key", "how"), ENDS)
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_is_taken_along_in_its_start_comes_back(instances: int | None, key: str, how: str) -> None:
+def test_a_unit_stopped_with_its_provider_while_starting_returns(
+    instances: int | None, key: str, how: str
+) -> None:
     world = stopped(key, instances)
     begin_web(world)
     end_db(world, how)
@@ -84,7 +86,9 @@ def test_an_instance_that_was_down_stays_down(key: str, how: str) -> None:
 @pytest.mark.parametrize(("key", "how"), ENDS)
 @pytest.mark.parametrize("instances", [1, None])
 @pytest.mark.parametrize("is_up", [True, False])
-def test_what_somebody_is_stopping_stays_down(instances: int, key: str, how: str, *, is_up: bool) -> None:
+def test_a_unit_that_an_administrator_is_stopping_stays_down(
+    instances: int, key: str, how: str, *, is_up: bool
+) -> None:
     """Once, that is: its next run comes back as any other."""
     world = stopped(key, instances)
     behave(world, "web", start_usec=SEC, stop_usec=2 * SEC)
@@ -185,7 +189,7 @@ def test_a_bound_start_that_waits_outlasts_a_crash_that_is_mended(instances: int
     assert world["c"].services.runs(u("web")) == (not failures)
 
 
-def test_one_that_waits_behind_its_gate_is_not_told_that_it_went_well() -> None:
+def test_a_start_that_waits_past_its_gate_does_not_report_success() -> None:
     world, call = waiting("binds_to", None, has_company=False, by="wants")
     behave(world, "db", failures=100)
     end_db(world, "crash")
@@ -204,7 +208,7 @@ def test_the_stop_of_a_provider_that_nobody_wants_cancels_it_at_once() -> None:
     assert call.answer == "canceled"
 
 
-def test_what_has_left_a_process_behind_is_stopped_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_unit_with_a_leftover_process_is_stopped_once(monkeypatch: pytest.MonkeyPatch) -> None:
     world, call = waiting("binds_to", 1, has_company=True)
     behave(world, "app", linger_usec=2 * SEC)
     behave(world, "db", start_usec=4 * SEC)

@@ -29,7 +29,7 @@ def test_no_answer_can_come_from_one_node_and_the_other_is_waited_for(mishap: st
     assert "c" in where(world, "db")
 
 
-def test_a_stream_that_is_reset_loses_no_order() -> None:
+def test_a_stream_reset_loses_no_remote_job() -> None:
     world, call = restarting()
     world.network.cut("a", "b")
     world.run(1500 * MSEC)

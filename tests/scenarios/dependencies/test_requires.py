@@ -33,7 +33,7 @@ def pair(instances: int | None = 1, after: str = "db") -> World:
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_only_what_runs_everywhere_has_a_mirror(instances: int | None) -> None:
+def test_only_a_per_node_dependent_has_a_mirror(instances: int | None) -> None:
     world = pair(instances)
     assert systemctl(world, "c", "start", "web").status == 0
     world.run(SEC)
@@ -59,7 +59,7 @@ def test_a_start_past_its_gate_fails_when_the_provider_stops(instances: int | No
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "", "")
 
 
-def bereft(instances: int | None = 1) -> World:
+def with_failed_provider(instances: int | None = 1) -> World:
     """Return a cluster in which web runs on after db has failed; it wants cache, and is slow to stop."""
     web = on("web", "c", requires="db", wants="cache", after="db", instances=instances)
     world = cluster(on("db", "b", failure_limit=0), on("cache", "a"), web)
@@ -73,19 +73,19 @@ def bereft(instances: int | None = 1) -> World:
 
 @pytest.mark.parametrize("instances", [1, None])
 def test_a_restart_starts_a_provider_that_has_failed(instances: int | None) -> None:
-    world = bereft(instances)
+    world = with_failed_provider(instances)
     assert systemctl(world, "c", "restart", "web").status == 0
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
 
 
-def test_so_does_one_by_synodctl() -> None:
-    world = bereft()
+def test_synodctl_restart_starts_a_provider_that_has_failed() -> None:
+    world = with_failed_provider()
     assert synodctl(world, "a", RestartUnits(unit=u("web"))).status == 0
     assert (where(world, "db"), where(world, "web")) == ("b", "c")
 
 
-def test_but_not_when_a_stop_has_overtaken_its_order() -> None:
-    world = bereft()
+def test_a_remote_restart_superseded_by_a_stop_starts_no_provider() -> None:
+    world = with_failed_provider()
     world.synodctl("b", StopUnits(unit=u("web"), is_waiting=False))
     world.run_until(lambda: not node_of(world, "c").view.row(u("web")).is_wanted, "the stop is known")
     world.run(MSEC)
@@ -97,9 +97,9 @@ def test_but_not_when_a_stop_has_overtaken_its_order() -> None:
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_a_start_of_what_runs_fails_with_its_provider(instances: int | None) -> None:
+def test_a_start_of_a_running_unit_fails_with_its_provider(instances: int | None) -> None:
     """At once: it waited for its timeout, since the unit itself was up."""
-    world = bereft(instances)
+    world = with_failed_provider(instances)
     behave(world, "db", failures=1)
     start = world.systemctl("c", "start", u("web"))
     world.run(2 * SEC)
@@ -107,7 +107,7 @@ def test_a_start_of_what_runs_fails_with_its_provider(instances: int | None) -> 
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_new_agent_does_not_judge_a_start_by_half_of_the_log(seed: int) -> None:
+def test_a_new_agent_does_not_check_a_start_against_a_partly_replayed_log(seed: int) -> None:
     world = cluster(on("db", "b", failure_limit=0), on("web", "c", requires="db", after="db"), seed=seed)
     world.run(SEC)
     systemctl(world, "c", "start", "web")
@@ -119,8 +119,8 @@ def test_a_new_agent_does_not_judge_a_start_by_half_of_the_log(seed: int) -> Non
     assert where(world, "db") == "b"
 
 
-def test_a_restart_that_requests_does_not_undo_a_stop_that_comes_after_it() -> None:
-    world = bereft()
+def test_the_start_request_of_a_restart_does_not_undo_a_later_stop() -> None:
+    world = with_failed_provider()
     world.systemctl("c", "restart", u("web"))
     world.run(500 * MSEC)
     systemctl(world, "a", "stop", "cache")

@@ -31,18 +31,18 @@ def running(users: int | None, providers: int | None) -> World:
         on("part", "c", instances=users, part_of="web", after="web"),
     )  # fmt: skip
     world.run(2 * SEC)
-    say(world, "start", "web", "part")
+    send(world, "start", "web", "part")
     return world
 
 
-def say(world: World, verb: str, *names: str) -> None:
+def send(world: World, verb: str, *names: str) -> None:
     for name in names:
         request = (StartUnits if verb == "start" else StopUnits)(unit=u(name), is_waiting=False)
         assert synodctl(world, "a", request).status == 0
     world.run(SEC)
 
 
-def are(world: World, node: str) -> None:
+def assert_both_on(world: World, node: str) -> None:
     becomes(world, lambda: where(world, "web") == where(world, "part") == node, f"both are on '{node}'")
 
 
@@ -53,7 +53,7 @@ def test_the_stop_of_one_provider_does_not_touch_a_part(
 ) -> None:
     world = running(users, providers)
     order = Order(world)
-    say(world, "stop", name)
+    send(world, "stop", name)
     assert not where(world, "one")
     assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
 
@@ -67,10 +67,10 @@ def test_all_comes_back_with_either(
     world = running(users, providers)
     for first in stopped.split():
         for names in [stopped.split()] if is_at_once else [[name] for name in stopped.split()]:
-            say(world, "stop", *names)
-        are(world, "")
-        say(world, "start", first)
-        are(world, "c")
+            send(world, "stop", *names)
+        assert_both_on(world, "")
+        send(world, "start", first)
+        assert_both_on(world, "c")
 
 
 @KINDS
@@ -80,16 +80,16 @@ def test_the_last_provider_is_stopped_when_its_node_is_gone(
     users: int | None, providers: int | None, seconds: int, started: str
 ) -> None:
     world = running(users, providers)
-    say(world, "stop", "two")
+    send(world, "stop", "two")
     world["b"].power_cut()
     world.run(seconds * SEC)
     assert where(world, "web") == "c"
-    say(world, "stop", "one")
+    send(world, "stop", "one")
     world["b"].power_on_later(15 * SEC)
-    are(world, "")
+    assert_both_on(world, "")
     world.run(20 * SEC)
-    say(world, "start", started)
-    are(world, "c")
+    send(world, "start", started)
+    assert_both_on(world, "c")
 
 
 @KINDS
@@ -100,18 +100,18 @@ def test_a_provider_that_is_gone_is_stopped_while_another_serves(
     order = Order(world)
     world["b"].power_cut()
     world.run(20 * SEC)
-    say(world, "stop", "one")
+    send(world, "stop", "one")
     assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
 
 
 @pytest.mark.parametrize("users", [1, None])
 def test_a_second_stop_of_one_provider_while_the_other_waits_for_recovery(users: int | None) -> None:
     world = running(users, 1)
-    say(world, "stop", "two")
+    send(world, "stop", "two")
     order = Order(world)
     world["b"].power_cut()
     world.run(20 * SEC)
-    say(world, "stop", "two")
+    send(world, "stop", "two")
     assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
 
 
@@ -121,23 +121,23 @@ def test_the_other_provider_is_still_starting(
     users: int | None, providers: int | None, failures: int
 ) -> None:
     world = running(users, providers)
-    say(world, "stop", "two")
+    send(world, "stop", "two")
     behave(world, "two", start_usec=5 * SEC, failures=failures)
-    say(world, "start", "two")
-    say(world, "stop", "one")
-    are(world, "")
+    send(world, "start", "two")
+    send(world, "stop", "one")
+    assert_both_on(world, "")
     world.run(5 * SEC)
-    are(world, "" if failures else "c")
+    assert_both_on(world, "" if failures else "c")
 
 
 @pytest.mark.parametrize("users", [1, None])
 def test_an_instance_that_was_started_after_its_stop_serves(users: int | None) -> None:
     world = running(users, None)
-    say(world, "stop", "two")
+    send(world, "stop", "two")
     systemctl(world, "a", "start", "two")
     world.run(SEC)
     order = Order(world)
-    say(world, "stop", "disk1")
+    send(world, "stop", "disk1")
     assert [line for line in order.lines if line.startswith(("web ", "part "))] == []
 
 
@@ -149,21 +149,21 @@ def test_both_providers_go_down_at_once(cause: str) -> None:
         on("two", "b", binds_to="disk", after="disk") if is_crash else on("two", "b", requires_any="own"),
         on("own", "a"), on("web", "c", requires_any="one two"), on("part", "c", part_of="web", after="web"),
     )  # fmt: skip
-    say(world, "start", "web", "part")
+    send(world, "start", "web", "part")
     behave(world, "two", stop_usec=SEC // 2)
     if is_crash:
         world["a"].services.crash(u("disk"))
     else:
-        say(world, "stop", "own", "one")
+        send(world, "stop", "own", "one")
     world.run(3 * SEC)
-    are(world, "")
+    assert_both_on(world, "")
 
 
 def test_nobody_comes_after_a_unit_whose_only_choice_is_over() -> None:
     world = cluster(on("job", "a"), on("web", "b", requires_any="job"), on("top", "c", after="web"))
     behave(world, "job", is_brief=True)
     world.run(2 * SEC)
-    say(world, "start", "web")
+    send(world, "start", "web")
     assert world.wait(world.systemctl("c", "start", u("top")), 2 * SEC).status == 0
 
 
@@ -182,7 +182,7 @@ def test_a_choice_that_runs_will_do_though_it_could_not_be_started() -> None:
     specs = on("disk", "a"), on("two", "a", requisite="disk"), on("web", "b", requires_any="two")
     world = cluster(*specs)
     world.run(2 * SEC)
-    say(world, "start", "disk", "two")
+    send(world, "start", "disk", "two")
     behave(world, "disk", failures=9)
     world["a"].services.crash(u("disk"))
     becomes(world, lambda: not row(world, "disk").is_wanted, "disk is given up")

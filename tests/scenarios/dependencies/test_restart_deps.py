@@ -64,7 +64,7 @@ def test_a_restart_starts_what_its_dependents_require(instances: int, caches: in
 @pytest.mark.parametrize("is_stopped", [False, True])
 @pytest.mark.parametrize("caches", [1, None])
 @BOTH
-def test_so_does_its_own_without_an_agent_unless_a_provider_is_stopped_meanwhile(
+def test_a_restart_without_an_agent_starts_providers_unless_one_is_stopped_meanwhile(
     instances: int, caches: int, is_stopped: bool
 ) -> None:
     world = crash_cache(running(instances, caches))
@@ -80,7 +80,7 @@ def test_so_does_its_own_without_an_agent_unless_a_provider_is_stopped_meanwhile
     assert (at_rest(world), call.status) == expected
 
 
-def test_at_any_remove() -> None:
+def test_a_restart_starts_the_providers_of_indirect_dependents() -> None:
     app = on("app", "c", requires="web cache", after="web cache")
     cache = on("cache", "b", failure_limit=0)
     world = cluster(on("db", "a"), cache, on("web", "c", requires="db", after="db"), app)
@@ -89,7 +89,7 @@ def test_at_any_remove() -> None:
     assert (at_rest(world), where(world, "app")) == (("a", "b", "c"), "c")
 
 
-def test_it_is_started_when_they_are_down() -> None:
+def test_the_provider_is_started_once_the_dependents_are_down() -> None:
     world = crash_cache(running())
     behave(world, "web", stop_usec=2 * SEC)
     world.systemctl("a", "restart", u("db"))
@@ -99,7 +99,7 @@ def test_it_is_started_when_they_are_down() -> None:
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])
-def test_and_what_they_want(is_stopped: bool) -> None:
+def test_a_restart_starts_the_units_that_its_dependents_want(is_stopped: bool) -> None:
     world = running(requires="db", wants="cache")
     _ = stop(world, "cache") if is_stopped else crash_cache(world)
     systemctl(world, "a", "restart", "db")
@@ -109,14 +109,14 @@ def test_and_what_they_want(is_stopped: bool) -> None:
 @pytest.mark.parametrize(
     ("keys", "cache"), [({"requires": "db cache"}, "b"), ({"requires": "db", "wants": "cache"}, "")]
 )
-def test_after_a_crash_with_restart_only_what_they_require(keys: dict[str, str], cache: str) -> None:
+def test_an_automatic_restart_starts_only_required_units(keys: dict[str, str], cache: str) -> None:
     world = crash_cache(running(**keys))
     behave(world, "db", restart_usec=100 * MSEC)
     world["a"].services.crash(u("db"))
     assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", cache, "c"), 2)
 
 
-def test_what_has_gone_down_with_another_unit_is_started_too() -> None:
+def test_a_provider_stopped_by_propagation_is_started_too() -> None:
     web = on("web", "c", requires="db", wants="cache", after="db")
     world = cluster(on("db", "a"), on("cache", "b", part_of="group"), on("group", "b"), web)
     for node, verb, name in ("b", "start", "group"), ("c", "start", "web"), ("b", "stop", "group"):
@@ -127,7 +127,7 @@ def test_what_has_gone_down_with_another_unit_is_started_too() -> None:
 
 
 @pytest.mark.parametrize("state", ["done", "left alone", "starting"])
-def test_no_word_is_said_on_a_unit_that_is(state: str) -> None:
+def test_no_start_is_requested_for_a_completed_unmanaged_or_starting_unit(state: str) -> None:
     cache = on("cache", "b", is_managed=state != "left alone")
     world = cluster(on("db", "a"), cache, on("web", "c", requires="db", wants="cache", after="db"))
     behave(world, "cache", is_brief=state == "done", start_usec=60 * SEC if state == "starting" else MSEC)
@@ -140,7 +140,7 @@ def test_no_word_is_said_on_a_unit_that_is(state: str) -> None:
     assert (at_rest(world), row(world, "cache").revision) == before == (("a", "", "c"), before[1])
 
 
-def test_nor_on_the_one_that_restarts() -> None:
+def test_no_start_is_requested_for_the_restarting_unit() -> None:
     """It would start the instances of other nodes."""
     world = cluster(on("db", "a", "b", instances=None), on("web", "c", requires="db", after="db"))
     for node, verb, name in ("c", "start", "web"), ("b", "stop", "db"), ("a", "restart", "db"):
@@ -156,7 +156,7 @@ def test_nothing_is_started_for_a_dependent_that_is_down() -> None:
     assert at_rest(world) == ("a", "", "")
 
 
-def test_nor_for_one_that_another_instance_carries() -> None:
+def test_nothing_is_started_for_a_dependent_that_another_instance_serves() -> None:
     web = on("web", "c", requires="db cache", after="db cache")
     world = cluster(on("db", "a", "b", instances=2), on("cache", "b", failure_limit=0), web)
     systemctl(world, "c", "start", "web")
@@ -168,7 +168,7 @@ def test_nor_for_one_that_another_instance_carries() -> None:
 
 
 @pytest.mark.parametrize(("name", "expected"), [("db", ("", "", "")), ("cache", ("a", "", "c"))])
-def test_a_stop_in_the_middle_of_the_restart_is_the_later_word(name: str, expected: tuple[str, ...]) -> None:
+def test_a_stop_during_the_restart_wins(name: str, expected: tuple[str, ...]) -> None:
     world = crash_cache(running(requires="db", wants="cache"))
     behave(world, "web", stop_usec=2 * SEC)
     world.systemctl("a", "restart", u("db"))
@@ -194,7 +194,7 @@ def test_a_provider_that_is_being_stopped_stays_down() -> None:
 
 @pytest.mark.parametrize("caches", [1, None])
 @BOTH
-def test_the_stop_of_what_has_failed_stops_what_requires_it(instances: int, caches: int) -> None:
+def test_the_stop_of_a_failed_unit_stops_its_dependents(instances: int, caches: int) -> None:
     world = crash_cache(running(instances, caches))
     behave(world, "web", stop_usec=SEC)
     stop(world, "cache")
@@ -204,7 +204,7 @@ def test_the_stop_of_what_has_failed_stops_what_requires_it(instances: int, cach
     assert at_rest(world) == ("a", "b", "c")
 
 
-def test_so_does_that_of_a_command_that_is_done() -> None:
+def test_the_stop_of_a_completed_oneshot_stops_its_dependents() -> None:
     world = cluster(on("cache", "b"), on("web", "c", requires="cache", after="cache"))
     behave(world, "cache", is_brief=True)
     systemctl(world, "c", "start", "web")
@@ -213,7 +213,7 @@ def test_so_does_that_of_a_command_that_is_done() -> None:
     assert at_rest(world) == ("", "", "")
 
 
-def test_a_restart_along_leaves_a_required_unit_alone_that_is_not_managed() -> None:
+def test_a_propagated_restart_does_not_start_an_unmanaged_provider() -> None:
     web = on("web", "c", requires="db cache", after="db cache")
     world = cluster(on("db", "a"), on("cache", "b", is_managed=False), web)
     systemctl(world, "c", "start", "web")
@@ -232,7 +232,7 @@ def test_a_second_stop_does_not_undo_the_first() -> None:
     assert at_rest(world) == ("a", "", "")
 
 
-def test_not_what_has_another_one_of_several() -> None:
+def test_a_dependent_with_an_alternative_provider_is_not_stopped() -> None:
     world = running(requires="", requires_any="db cache")
     stop(crash_cache(world), "cache")
     assert (at_rest(world), world["c"].services.runs(u("web"))) == (("a", "", "c"), 1)
@@ -259,7 +259,7 @@ def test_synodctl_restart_starts_what_its_unit_wants_first(instances: int, key: 
 
 
 @pytest.mark.parametrize("seed", [5, 30, 53])
-def test_so_it_does_if_its_unit_is_up_before_the_await_has_asked(seed: int) -> None:
+def test_synodctl_restart_starts_wanted_units_if_its_unit_is_up_before_the_await_asks(seed: int) -> None:
     world = cluster(on("cache", "b", failure_limit=0), on("web", "c", wants="cache"), seed=seed)
     behave(world, "web", start_usec=0, stop_usec=0)
     assert systemctl(world, "c", "start", "web").status == 0
@@ -272,7 +272,7 @@ def test_so_it_does_if_its_unit_is_up_before_the_await_has_asked(seed: int) -> N
 
 @pytest.mark.parametrize("seed", range(4))
 @BOTH
-def test_what_is_bound_may_be_down_before_the_hold_has_asked(instances: int, seed: int) -> None:
+def test_a_bound_unit_may_be_down_before_the_hold_has_asked(instances: int, seed: int) -> None:
     web = on("web", "c", binds_to="db", requires="cache", after="db cache", instances=instances)
     world = cluster(on("db", "a"), on("cache", "b", failure_limit=0), web, seed=seed)
     world.run(3 * SEC)
@@ -282,14 +282,14 @@ def test_what_is_bound_may_be_down_before_the_hold_has_asked(instances: int, see
     assert at_rest(world) == ("a", "b", "c")
 
 
-def test_an_automatic_restart_starts_nothing_for_what_the_crash_has_stopped() -> None:
+def test_an_automatic_restart_starts_nothing_for_units_that_the_crash_stopped() -> None:
     world = crash_cache(running(binds_to="db", requires="cache"))
     behave(world, "db", restart_usec=SEC)
     world["a"].services.crash(u("db"))
     assert at_rest(world) == ("a", "", "")
 
 
-def test_nothing_is_started_for_what_is_stopped_in_the_middle_of_the_restart() -> None:
+def test_nothing_is_started_for_a_unit_that_is_stopped_during_the_restart() -> None:
     world = crash_cache(running())
     behave(world, "web", stop_usec=2 * SEC)
     world.systemctl("a", "restart", u("db"))
@@ -298,7 +298,7 @@ def test_nothing_is_started_for_what_is_stopped_in_the_middle_of_the_restart() -
     assert at_rest(world) == ("a", "", "")
 
 
-def test_a_stop_that_is_on_its_way_into_the_log_is_the_later_word_too() -> None:
+def test_an_uncommitted_stop_also_wins() -> None:
     web = on("web", "c", requires="db", wants="cache", after="db")
     cache = on("cache", "b", requires="disk", failure_limit=0)
     world = cluster(on("db", "a"), on("disk", "b"), cache, web)

@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from synod.base.ids import NodeName
-from synod.engine.dependencies.graph import hosts
+from synod.engine.dependencies.graph import reachable_hosts
 from synod.engine.protocol.requests import Drain
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
@@ -52,7 +52,9 @@ CASES: Final = [(why, name) for why in CAUSES for name in ("", "db", "web") if w
 
 @pytest.mark.parametrize("keys", [{}, {"wants": "db"}], ids=["after", "wants"])
 @pytest.mark.parametrize(("cause", "per_node"), CASES)
-def test_a_follower_that_stops_is_waited_for(cause: str, per_node: str, keys: dict[str, str]) -> None:
+def test_a_unit_ordered_after_that_stops_is_waited_for(
+    cause: str, per_node: str, keys: dict[str, str]
+) -> None:
     world = pair(per_node, **keys)
     order = Order(world)
     CAUSES[cause](world, "c")
@@ -83,7 +85,7 @@ def test_two_that_go_down_with_a_third_keep_their_order(verb: str) -> None:
     assert is_in_order(order)
 
 
-def test_a_follower_that_runs_on_is_not_waited_for() -> None:
+def test_a_unit_ordered_after_that_runs_on_is_not_waited_for() -> None:
     world = pair(wants="db")
     begun = world.clock.now
     systemctl(world, "b", "stop", "db")
@@ -93,7 +95,7 @@ def test_a_follower_that_runs_on_is_not_waited_for() -> None:
 
 
 @pytest.mark.parametrize("fault", ["power", "agent", "hang"])
-def test_a_follower_that_cannot_be_asked_is_not_waited_for(fault: str) -> None:
+def test_a_unit_ordered_after_that_cannot_be_asked_is_not_waited_for(fault: str) -> None:
     world = pair(per_node="web")
     machine = world["c"]
     machine.is_agent_wanted = False
@@ -102,7 +104,7 @@ def test_a_follower_that_cannot_be_asked_is_not_waited_for(fault: str) -> None:
     assert world.wait(world.systemctl("b", "stop", u("db")), 10 * SEC).status == 0
 
 
-def test_a_follower_is_not_waited_for_while_it_has_another_instance() -> None:
+def test_a_unit_ordered_after_is_not_waited_for_while_it_has_another_instance() -> None:
     world = running(on("db", "b", "a"), on("web", "c", after="db"), per_node="db")
     systemctl(world, "a", "start", "db")
     world.systemctl("c", "restart", u("web"))
@@ -110,7 +112,7 @@ def test_a_follower_is_not_waited_for_while_it_has_another_instance() -> None:
     assert world.wait(world.systemctl("b", "stop", u("db")), SLOW_USEC // 2).status == 0
 
 
-def test_a_follower_that_outlives_a_shutdown_holds_nothing_up_for_long() -> None:
+def test_a_unit_ordered_after_that_outlives_a_shutdown_holds_nothing_up_for_long() -> None:
     world = running(on("db", "b"), on("web", "c", after="db"), on("slow", "c"))
     behave(world, "slow", stop_usec=20 * SEC)
     web = world["c"].services._unit(u("web"))
@@ -119,7 +121,7 @@ def test_a_follower_that_outlives_a_shutdown_holds_nothing_up_for_long() -> None
     assert world.wait(world.systemctl("b", "stop", u("db")), 5 * SEC).status == 0
 
 
-def test_the_cluster_s_own_stop_counts_before_there_is_news_of_it() -> None:
+def test_the_cluster_s_own_stop_counts_before_it_is_observed() -> None:
     db, web = on("db", "b", requires="disk"), on("web", "c", requires="disk", after="db")
     world = running(on("disk", "a"), db, web)
     world["c"].news_usec = 300 * MSEC
@@ -137,7 +139,7 @@ def test_two_stops_do_not_wait_for_each_other() -> None:
     assert order.index("db inactive") < order.index("web deactivating")
 
 
-def test_a_node_that_loses_its_lease_waits_for_no_follower() -> None:
+def test_a_node_that_loses_its_lease_ignores_the_stop_order() -> None:
     world = cluster(on("db", "b"), on("web", "c", after="db", instances=None), nodes="abcde")
     systemctl(world, "b", "start", "db")
     systemctl(world, "c", "start", "web")
@@ -148,9 +150,9 @@ def test_a_node_that_loses_its_lease_waits_for_no_follower() -> None:
     assert (where(world, "db"), world["b"].boots) == ("", 1)
 
 
-def test_a_node_that_is_heard_but_counts_as_fenced_is_not_asked() -> None:
+def test_a_connected_node_that_counts_as_fenced_is_not_asked() -> None:
     """It answers no barrier until it is back as another incarnation."""
     node = node_of(pair(per_node="web"), "b")
-    assert hosts(node.view, node.readiness, [u("web")]) == ["a", "c"]
+    assert reachable_hosts(node.view, node.readiness, [u("web")]) == ["a", "c"]
     node.state.nodes[NodeName("c")].state = NodeState.FENCED
-    assert hosts(node.view, node.readiness, [u("web")]) == ["a"]
+    assert reachable_hosts(node.view, node.readiness, [u("web")]) == ["a"]

@@ -18,13 +18,13 @@ GRANT, REVOKE = (TicketRequest(ticket="north", verb=TicketVerb(verb)) for verb i
 
 def running(*specs: UnitSpec) -> World:
     world = cluster(*specs)
-    say(world, GRANT, *(StartUnits(unit=one.unit, is_waiting=True) for one in specs))
+    send(world, GRANT, *(StartUnits(unit=one.unit, is_waiting=True) for one in specs))
     return world
 
 
-def say(world: World, *words: Request) -> None:
-    for word in words:
-        assert synodctl(world, "a", word).status == 0
+def send(world: World, *requests: Request) -> None:
+    for request in requests:
+        assert synodctl(world, "a", request).status == 0
         world.run(SEC)
 
 
@@ -33,14 +33,14 @@ def check_that_it_waits(world: World) -> None:
     world.run(2 * SEC)
     assert world["c"].services.runs(u("part")) == 1
     assert not where(world, "part")
-    say(world, GRANT, StartUnits(unit=u("db"), is_waiting=True))
+    send(world, GRANT, StartUnits(unit=u("db"), is_waiting=True))
     becomes(world, lambda: where(world, "part") == "c", "it is back with db")
 
 
 @BOTH
 def test_not_with_a_move_after_a_stop(instances: int | None) -> None:
     world = running(on("db", "a", "b"), on("part", "c", instances=instances, part_of="db"))
-    say(world, STOP, MOVE)
+    send(world, STOP, MOVE)
     check_that_it_waits(world)
 
 
@@ -50,7 +50,7 @@ def test_not_with_a_move_after_a_failure(instances: int | None) -> None:
     world = running(db, on("part", "c", instances=instances, stop_propagated_from="db"))
     world["a"].services.crash(u("db"))
     world.run(SEC)
-    say(world, MOVE)
+    send(world, MOVE)
     check_that_it_waits(world)
 
 
@@ -58,7 +58,7 @@ def test_not_with_a_move_after_a_failure(instances: int | None) -> None:
 def test_not_with_a_second_stop(instances: int | None) -> None:
     web = on("web", "b", instances=None, requires="db", after="db")
     world = running(on("db", "a"), web, on("part", "c", instances=instances, part_of="web"))
-    say(world, STOP, STOP)
+    send(world, STOP, STOP)
     check_that_it_waits(world)
 
 
@@ -68,9 +68,9 @@ def test_not_with_the_loss_of_a_ticket(instances: int | None, by: str) -> None:
     db = on("db", "b", instances=None, tickets=("north",))
     world = running(db, on("part", "c", instances=instances, part_of="db"))
     if by == "synodctl":
-        say(world, STOP)
+        send(world, STOP)
     else:
         systemctl(world, "b", "stop", "db")
         world.run(SEC)
-    say(world, REVOKE)
+    send(world, REVOKE)
     check_that_it_waits(world)

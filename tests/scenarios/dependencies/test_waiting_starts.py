@@ -126,7 +126,7 @@ def test_starts_that_must_not_coincide() -> None:
     assert systemctl(world, "b", "start", "web").status == 0
 
 
-def test_what_is_needed_by_what_still_waits_stays_up() -> None:
+def test_a_provider_of_a_waiting_unit_stays_up() -> None:
     """The await of web may ask for db long before the gate of web does."""
     web = on("web", "b", requires="db dc", after="db dc", instances=None)
     world = cluster(on("db", "a", stops_when_unneeded=True), on("dc", "c"), web)
@@ -144,7 +144,7 @@ def test_which_jobs_bring_a_unit_back(job: str, has_failed: bool, is_restart: bo
     assert HoldRequest(unit=u("db"), job=job, has_failed=has_failed).is_restart is is_restart
 
 
-def test_a_start_that_is_called_off_takes_nothing_along() -> None:
+def test_a_canceled_start_stops_no_other_unit() -> None:
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"), on("app", "c", part_of="web"))
     behave(world, "db", start_usec=2 * SEC)
     systemctl(world, "c", "start", "app")
@@ -157,7 +157,7 @@ def test_a_start_that_is_called_off_takes_nothing_along() -> None:
 
 
 @pytest.mark.parametrize("key", ["requires", "binds_to", "part_of"])
-def test_a_start_is_called_off_while_it_waits_for_its_provider(key: str) -> None:
+def test_a_start_is_canceled_while_it_waits_for_its_provider(key: str) -> None:
     world = cluster(on("db", "a"), on("web", "b", wants="db", after="db", **{key: "db"}))
     behave(world, "db", start_usec=2 * SEC)
     start = world.systemctl("b", "start", u("web"))
@@ -169,7 +169,7 @@ def test_a_start_is_called_off_while_it_waits_for_its_provider(key: str) -> None
 
 
 @pytest.mark.parametrize("later_usec", range(0, 12 * MSEC, 2 * MSEC))
-def test_a_start_is_called_off_while_it_waits_for_its_turn(later_usec: int) -> None:
+def test_a_start_is_canceled_while_it_waits_for_the_start_lock(later_usec: int) -> None:
     """Its gate may have been open for a moment, before anybody had asked for the other unit."""
     world = cluster(on("db", "a"), on("web", "b", after="db"))
     behave(world, "db", start_usec=2 * SEC)
@@ -222,7 +222,7 @@ def test_a_start_that_takes_too_long_is_a_failure_for_others() -> None:
     assert places(world) == ("a", "b")
 
 
-def test_what_is_stopped_while_it_starts_goes_down_after_its_dependents() -> None:
+def test_a_unit_stopped_while_starting_goes_down_after_its_dependents() -> None:
     """Its gate was closed before it was up, so it has no hold that would ask."""
     world = cluster(on("db", "a", "c"), on("web", "b", requires="db", after="db"))
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
@@ -245,7 +245,7 @@ def test_a_provider_that_went_down_with_its_dependent_comes_back_before_it() -> 
     becomes(world, lambda: places(world) == ("a", "b"), "both are back")
 
 
-def test_a_start_that_ends_with_its_annotation_is_not_called_off() -> None:
+def test_a_start_that_ends_with_its_annotation_is_not_canceled() -> None:
     world = cluster(on("db", "a"), on("web", "b", binds_to="db", after="db"))
     behave(world, "db", start_usec=2 * SEC)
     world.systemctl("b", "start", u("web"))
@@ -255,7 +255,7 @@ def test_a_start_that_ends_with_its_annotation_is_not_called_off() -> None:
     assert row(world, "web").is_wanted
 
 
-def test_who_can_go_on_without_a_failed_provider_does_so_for_good() -> None:
+def test_a_unit_that_survives_a_failed_provider_keeps_running() -> None:
     """When nobody needs the mirror of db any more, some seconds later, the hold of web goes with it."""
     chain = [on("db", "a"), on("web", "b", requires="db", after="db", failure_limit=0),
              on("app", "c", requires="web", after="web")]  # fmt: skip
@@ -267,7 +267,7 @@ def test_who_can_go_on_without_a_failed_provider_does_so_for_good() -> None:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_what_goes_down_with_a_unit_and_is_needed_by_its_provider_is_not_waited_for(seed: int) -> None:
+def test_a_cycle_of_propagated_stops_does_not_deadlock(seed: int) -> None:
     """The restart of web takes db along, db takes app, and app web: web goes first."""
     world = cluster(
         on("db", "a"), on("app", "b", requires="db"), on("web", "b", binds_to="app", after="app",
@@ -308,7 +308,7 @@ def test_a_head_that_comes_back_by_its_restart_waits_for_its_parts() -> None:
     assert order.index("app active c") < order.index("db active a")
 
 
-def test_nobody_waits_for_what_hangs_on_a_unit_that_was_stopped_wherever_it_may_run() -> None:
+def test_nobody_waits_for_a_dependent_of_a_unit_stopped_on_all_its_nodes() -> None:
     """Seed 60157: Instances=all counted as starting for ever."""
     web = on("web", "b", requires="db", after="db")
     world = cluster(on("db", "c", instances=None), web, on("app", "a", after="web"))
@@ -344,7 +344,7 @@ def test_nobody_waits_for_a_unit_that_stays_down_with_another_one() -> None:
     assert (*places(world), where(world, "mid")) == ("", "c", "")
 
 
-def test_nobody_waits_for_what_needs_a_unit_that_goes_down_with_a_conflicting_unit() -> None:
+def test_nobody_waits_for_a_unit_whose_provider_stops_with_a_conflicting_unit() -> None:
     """The start of web wants app, which needs mid, and stops db, of which mid is a part."""
     mid = on("mid", "b", part_of="db", wants="db", after="db")
     app = on("app", "b", requires="mid", after="mid", dependency_timeout_usec=5 * SEC)

@@ -8,7 +8,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.stop_barrier import NOBODY
+from synod.engine.dependencies.stop_barrier import NO_CLIENT
 from synod.engine.jobs.cancel import STAY_USEC
 from synod.engine.jobs.stale_awaits import StaleAwaits
 from synod.engine.protocol.requests import Drain, GateRequest, StopUnits
@@ -315,6 +315,6 @@ def test_two_barriers_of_units_without_a_hold_may_end_with_one_piece_of_news() -
     behave(world, "web", linger_usec=3 * SEC)
     barriers = node_of(world, "a")._components.barriers
     for name in ("db", "disk"):
-        barriers.raise_(u(name), NOBODY)
+        barriers.raise_(u(name), NO_CLIENT)
     world.run(5 * SEC)
     assert not any(barriers.is_served(u(name)) for name in ("db", "disk"))

@@ -69,7 +69,7 @@ def takes_any_instance_for_enough(patch: Patch) -> None:
 
 
 def waits_for_no_later_stop(patch: Patch) -> None:
-    patch.setattr(StopBarriers, "_awaits_followers", lambda self, served: False)
+    patch.setattr(StopBarriers, "_awaits_ordered_stops", lambda self, served: False)
 
 
 def takes_providers_for_up(patch: Patch) -> None:

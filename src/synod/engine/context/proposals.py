@@ -29,7 +29,7 @@ taken the place of the entry.
 
 
 @dataclass(slots=True)
-class _Waiting:
+class _Pending:
     payload: bytes
     settled: Settled
     deadline: Usec
@@ -44,7 +44,7 @@ class Proposals:
         self._boot = boot
         self._propose = propose
         self._sequence = 0
-        self._waiting: dict[int, _Waiting] = {}
+        self._pending: dict[int, _Pending] = {}
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
         """The last wish on each unit, with its number."""
         self._now = Usec(0)
@@ -56,19 +56,19 @@ class Proposals:
     @property
     def deadline(self) -> Usec | None:
         """When the next repetition or expiry is due."""
-        if not self._waiting:
+        if not self._pending:
             return None
-        return min(min(one.retry_at, one.deadline) for one in self._waiting.values())
+        return min(min(proposal.retry_at, proposal.deadline) for proposal in self._pending.values())
 
     @property
     def is_idle(self) -> bool:
         """Whether nothing of this node is on its way into the log."""
-        return not self._waiting
+        return not self._pending
 
     def proposed_state(self, unit: UnitName) -> Desired | None:
         """Return this node's last wish on a unit while it is on its way: the log's word may not last."""
         number, desired = self._desired.get(unit, (0, None))
-        return desired if number in self._waiting else None
+        return desired if number in self._pending else None
 
     def put(self, command: Command, settled: Settled, *, timeout_usec: Usec = TIMEOUT_USEC) -> int:
         """Propose a command; return its number."""
@@ -76,7 +76,7 @@ class Proposals:
         if isinstance(command, SetDesired):
             self._desired[command.unit] = (self._sequence, command.desired)
         payload = encode_command(command)
-        self._waiting[self._sequence] = _Waiting(
+        self._pending[self._sequence] = _Pending(
             payload, settled, Usec(self._now + timeout_usec), Usec(self._now + RETRY_USEC)
         )
         self._send(self._sequence, payload)
@@ -84,29 +84,29 @@ class Proposals:
 
     def withdraw(self, number: int) -> None:
         """Repeat a proposal no more; it may be in the log already."""
-        self._waiting.pop(number).settled(None)
+        self._pending.pop(number).settled(None)
 
     def settle(self, req: ReqId | None, change: Change | None) -> None:
         """Note that an entry was applied, and what it did if that is known."""
         if req is not None and (req.client, req.boot) == (self._client, self._boot):
-            one = self._waiting.pop(req.seq, None)
-            if one is not None:
-                one.settled(change)
+            proposal = self._pending.pop(req.seq, None)
+            if proposal is not None:
+                proposal.settled(change)
 
     def tick(self) -> None:
         """Repeat and expire what is due."""
-        for sequence, one in list(self._waiting.items()):
-            if one.deadline <= self._now:
-                del self._waiting[sequence]
-                one.settled(None)
-            elif one.retry_at <= self._now:
-                one.retry_at = Usec(self._now + RETRY_USEC)
-                self._send(sequence, one.payload)
+        for sequence, proposal in list(self._pending.items()):
+            if proposal.deadline <= self._now:
+                del self._pending[sequence]
+                proposal.settled(None)
+            elif proposal.retry_at <= self._now:
+                proposal.retry_at = Usec(self._now + RETRY_USEC)
+                self._send(sequence, proposal.payload)
 
     def retry_all(self) -> None:
         """Repeat everything at the next tick: there is a new leader."""
-        for one in self._waiting.values():
-            one.retry_at = self._now
+        for proposal in self._pending.values():
+            proposal.retry_at = self._now
 
     def _send(self, sequence: int, payload: bytes) -> None:
         self._propose(ReqId(client=self._client, boot=self._boot, seq=sequence), payload)

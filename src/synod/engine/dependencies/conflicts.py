@@ -20,8 +20,8 @@ def is_contested(view: NodeView, unit: UnitName) -> bool:
 
 def has_claim(view: NodeView, unit: UnitName) -> bool:
     """Whether the log says that a unit may run here, and no word to the contrary is on its way."""
-    said = view.row(unit).observed.get(view.me, "inactive")
-    return said not in DOWN_STATES and unit not in view.releasing_claims
+    reported = view.row(unit).observed.get(view.me, "inactive")
+    return reported not in DOWN_STATES and unit not in view.releasing_claims
 
 
 def is_tied(view: NodeView, unit: UnitName) -> bool:
@@ -29,10 +29,12 @@ def is_tied(view: NodeView, unit: UnitName) -> bool:
     if not is_contested(view, unit) or not view.observed(unit).is_called or view.jobs.is_being_stopped(unit):
         return False
     conflicts = [view.row(name) for name in view.state.edges.conflicts[unit]]
-    return not any(row.is_wanted for row in (view.row(unit), *conflicts)) and any(map(_is_left, conflicts))
+    return not any(row.is_wanted for row in (view.row(unit), *conflicts)) and any(
+        map(_may_still_run, conflicts)
+    )
 
 
-def _is_left(row: Row) -> bool:
+def _may_still_run(row: Row) -> bool:
     return row.is_per_node and not row.is_seen_gone
 
 
@@ -46,28 +48,28 @@ def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> Un
     for name in view.state.edges.conflicts.get(unit, ()):
         conflicting = view.row(name)
         is_up = readiness.is_up(name)
-        is_there = (
+        may_run = (
             is_up
             or bool(conflicting.grants)
-            or _is_left(conflicting)
+            or _may_still_run(conflicting)
             or (conflicting.comes_back and row.is_per_node)
         )
         are_wanted = conflicting.is_wanted and row.is_wanted
-        is_weaker = are_wanted and not is_up and (conflicting.revision, name) < (row.revision, unit)
-        if is_there and not is_weaker:
+        is_overruled = are_wanted and not is_up and (conflicting.revision, name) < (row.revision, unit)
+        if may_run and not is_overruled:
             return name
     return None
 
 
-def left_of(view: NodeView, conflicting: UnitName) -> str:
+def why_not_down(view: NodeView, conflicting: UnitName) -> str:
     """Say why a conflicting unit is not known to be down, and what helps if nobody can ask its node."""
     nodes, row = view.state.nodes, view.row(conflicting)
-    away = [
+    lost = [
         name
         for name in row.observed
         if not row.has_ended_on(name) and nodes[name].state in (NodeState.LOST, NodeState.FENCED)
     ]
-    if not away:
+    if not lost:
         return "which is not down yet"
-    cure = f"synodctl confirm-off {away[0]} --yes"
-    return f"which may still run on {away[0]}; if that has no power: {cure}"
+    hint = f"synodctl confirm-off {lost[0]} --yes"
+    return f"which may still run on {lost[0]}; if that has no power: {hint}"

@@ -20,14 +20,14 @@ class Eligibility:
 
     def __init__(self, view: NodeView) -> None:
         self._view: Final = view
-        self._rooms_at = 0
-        self._full: dict[UnitName, dict[NodeName, str]] = {}
+        self._cached_at = 0
+        self._cached_refusals: dict[UnitName, dict[NodeName, str]] = {}
 
     def refusals(self, unit: UnitName) -> dict[NodeName, str]:
         """Say for each node why it may not run one more instance; empty text where it may or will."""
         state, spec = self._view.state, self._view.spec(unit)
         if spec is not None and spec.needs_room:
-            return self._rooms(unit)
+            return self._cluster_refusals(unit)
         placed = self._placed(self._relevant(unit))
         return {
             name: refusal(state, self._view.row(unit), node, placed)
@@ -35,15 +35,15 @@ class Eligibility:
             if node.state is not NodeState.LEFT
         }
 
-    def _rooms(self, unit: UnitName) -> dict[NodeName, str]:
+    def _cluster_refusals(self, unit: UnitName) -> dict[NodeName, str]:
         """Say the same of a unit for which the whole cluster matters: once for each state of the log."""
         state = self._view.state
-        if self._rooms_at != state.applied:
-            self._rooms_at, self._full = state.applied, {}
-        if unit not in self._full:
-            board = Placer(state, self._placed(list(state.rows.items())))
-            self._full[unit] = board.refusals(self._view.row(unit))
-        return self._full[unit]
+        if self._cached_at != state.applied:
+            self._cached_at, self._cached_refusals = state.applied, {}
+        if unit not in self._cached_refusals:
+            placer = Placer(state, self._placed(list(state.rows.items())))
+            self._cached_refusals[unit] = placer.refusals(self._view.row(unit))
+        return self._cached_refusals[unit]
 
     def obstacle(self, unit: UnitName, node: NodeName) -> str:
         """Say why a unit cannot be moved to a node. That it waits for another one ends with the move."""
@@ -56,10 +56,10 @@ class Eligibility:
         placed = self._placed(list(self._view.state.rows.items())) | {unit: ()}
         return Placer(self._view.state, placed).weigh(self._view.row(unit))
 
-    def may_come(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
+    def may_start_elsewhere(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
         """Whether a unit that runs everywhere has yet to come up, or to fail, on another node."""
-        left = [name for name in row.reports if name not in holders and not row.has_ended_on(name)]
-        return self.may_run_on(left, spec)
+        remaining = [name for name in row.reports if name not in holders and not row.has_ended_on(name)]
+        return self.may_run_on(remaining, spec)
 
     def may_run_on(self, names: Iterable[NodeName], spec: UnitSpec) -> bool:
         """Whether one of these nodes is there and may run a unit."""

@@ -14,7 +14,7 @@ from synod.engine.context.job_tracker import OnDone
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.events import JobDone
 
-NEWS_USEC: Final = Usec(1 * USEC_PER_SEC)
+CANCEL_DELAY_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long after a target's stop PID 1 may tell of the starts that it has called off with it."""
 
 
@@ -30,22 +30,22 @@ class MirrorStops:
         self._ended: dict[UnitName, Usec] = {}
         """By provider and by target."""
         self._gated: Container[UnitName] = ()
-        self._unseen: Final[dict[UnitName, UnitName]] = {}
+        self._unobserved: Final[dict[UnitName, UnitName]] = {}
         """Units that are stopped in case somebody's start has not shown yet, and with which provider."""
 
     def share_gated(self, units: Container[UnitName]) -> None:
         """Keep a reference to the units whose gate waits for a reply."""
         self._gated = units
 
-    def note_unseen(self, unit: UnitName, provider: UnitName) -> None:
+    def note_unobserved(self, unit: UnitName, provider: UnitName) -> None:
         """Record that a unit is stopped with a provider in case it has started unobserved."""
-        self._unseen[unit] = provider
+        self._unobserved[unit] = provider
 
     def stop(self, provider: UnitName, target: UnitName, on_done: OnDone) -> int:
         """Ask for a stop job of a provider's target, and return its number."""
         view = self._view
-        is_again = target in self._begun and (target in self._stopping or view.observed(target).is_down)
-        self._begun |= dict.fromkeys((provider,) if is_again else (provider, target), view.now)
+        is_repeat = target in self._begun and (target in self._stopping or view.observed(target).is_down)
+        self._begun |= dict.fromkeys((provider,) if is_repeat else (provider, target), view.now)
         self._stopping += (provider, target)
 
         def stopped(done: JobDone) -> None:
@@ -65,7 +65,7 @@ class MirrorStops:
         has_begun = target in self._begun and self._begun[target] <= at
         return has_begun and (target in self._stopping or self._ended[target] >= at)
 
-    def is_shut_out(self, unit: UnitName) -> bool:
+    def is_surely_down(self, unit: UnitName) -> bool:
         """Whether a unit is down, or waits at its closed gate."""
         view = self._view
         return view.observed(unit).is_still and not view.may_be_starting(unit) and unit not in view.past_gate
@@ -76,22 +76,22 @@ class MirrorStops:
         One whose gate was open at the time does not count: it would be skipped, and told that it went well.
         """
         view = self._view
-        waiting = (name for name in units if name in self._gated and self.is_shut_out(name))
+        waiting = (name for name in units if name in self._gated and self.is_surely_down(name))
         specs = (view.specs[name] for name in waiting if name in view.specs)
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 
     def take_stop_cause(self, unit: UnitName) -> UnitName | None:
         """Return, once, the provider with which a run goes down that has shown only after its stop began."""
-        if unit not in self._unseen:
+        if unit not in self._unobserved:
             return None
         is_stopping = self._view.jobs.is_own_stop(unit)
         if is_stopping and self._view.observed(unit).is_down:
             return None
-        provider = self._unseen.pop(unit)
+        provider = self._unobserved.pop(unit)
         return provider if is_stopping else None
 
     def expects_updates(self, providers: Iterable[UnitName], since: Usec) -> bool:
         """Whether news may still come of what a stop has done that was not over before ``since``."""
-        long_ago = self._view.now - NEWS_USEC
-        lately = (name for name in providers if self._begun.get(name, long_ago) > long_ago)
-        return any(name in self._stopping or self._ended[name] >= since for name in lately)
+        cutoff = self._view.now - CANCEL_DELAY_USEC
+        recent = (name for name in providers if self._begun.get(name, cutoff) > cutoff)
+        return any(name in self._stopping or self._ended[name] >= since for name in recent)

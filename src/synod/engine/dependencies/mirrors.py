@@ -43,7 +43,7 @@ class Mirrors:
         self._busy: dict[UnitName, int] = {}
         """The number of unfinished jobs for the targets of each provider."""
         self._idle_since: dict[UnitName, Usec] = {}
-        self._fallen: dict[UnitName, dict[UnitName, None]] = {}
+        self._stopped_users: dict[UnitName, dict[UnitName, None]] = {}
         """Providers whose bound targets have gone down with them; and the users seen to be down since."""
         self.awaited: Mapping[UnitName, int] = {}
         """Providers that an await waits for, with how many."""
@@ -64,50 +64,50 @@ class Mirrors:
         if not is_known or provider in self._busy:
             return
         users = self._users(provider)
-        is_behind = self._has_missed_an_end(provider)
-        is_up = self._readiness.is_up(provider) and not self._is_barred(provider) and not is_behind
+        is_behind = self._has_missed_a_stop(provider)
+        is_up = self._readiness.is_up(provider) and not self._has_barrier(provider) and not is_behind
         is_sure = is_up and self._readiness.is_confirmed(provider)
         mirrored = [name for name in users if self._has_mirror(name, provider)]
         is_used = bool(mirrored or provider in self.awaited)
-        self._mark(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
+        self._set_up_file(provider, is_up=is_used and (is_sure or (is_up and provider in self._files)))
         mirror, bound = self._view.observed(mirror_of(provider)), self._view.observed(bound_of(provider))
         if is_up or is_behind:
-            self._fallen.pop(provider, None)
+            self._stopped_users.pop(provider, None)
         if is_up:
-            self._stop_short(provider, users)
+            self._stop_underserved(provider, users)
         elif bound.is_gone:
-            self._insist(provider, users)
+            self._repeat_stops(provider, users)
         needs_mirror = provider in self.awaited or any(self._is_alive(name) for name in users)
         if needs_mirror or mirror.is_gone:
             self._idle_since.pop(provider, None)
         if is_sure and needs_mirror:
             self._bring_up(provider, mirrored)
-        elif not is_up and bound.active == "active" and not self._is_barred(provider):
+        elif not is_up and bound.active == "active" and not self._has_barrier(provider):
             self._unbind(provider, users, is_behind=is_behind)
-        elif not is_up and mirror.is_up and bound.is_gone and self._is_in_the_way(provider, users):
+        elif not is_up and mirror.is_up and bound.is_gone and self._suppresses_await(provider, users):
             self._run("stop", provider, mirror.unit)
         elif not needs_mirror and not mirror.is_gone:
             self._linger(provider)
 
-    def _is_in_the_way(self, provider: UnitName, users: list[UnitName]) -> bool:
+    def _suppresses_await(self, provider: UnitName, users: list[UnitName]) -> bool:
         """Whether the mirror of a provider that is down does nothing but keep the next start from asking.
 
         PID 1 drops the job of a target that is up, and the await with it. Requires= outlives a crash only if
         the mirror does.
         """
-        if provider in self.awaited or self._is_barred(provider) or self._view.row(provider).is_done:
+        if provider in self.awaited or self._has_barrier(provider) or self._view.row(provider).is_done:
             return False
-        staying = self._staying(provider, users)
+        survivors = self._survivors(provider, users)
         # For them alone it is never in the way, and its stop might cancel a start that has not shown yet.
-        return not staying or (staying != users and not any(map(self._is_alive, staying)))
+        return not survivors or (survivors != users and not any(map(self._is_alive, survivors)))
 
-    def _staying(self, provider: UnitName, users: list[UnitName]) -> list[UnitName]:
+    def _survivors(self, provider: UnitName, users: list[UnitName]) -> list[UnitName]:
         """List the users that outlive a crash of the provider, and would go down with its mirror."""
         specs = (self._view.specs[name] for name in users)
-        free = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
-        return [spec.unit for spec in free if provider in spec.requires]
+        per_node = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
+        return [spec.unit for spec in per_node if provider in spec.requires]
 
-    def _has_missed_an_end(self, provider: UnitName) -> bool:
+    def _has_missed_a_stop(self, provider: UnitName) -> bool:
         """Note for which run of a provider the bound target stands; return whether another one is up.
 
         So what is bound goes down late, when the provider came back while no agent here could hear of it.
@@ -117,7 +117,7 @@ class Mirrors:
         if bound.is_gone:
             self._saved.save(provider, NO_BOUND_TARGET)
         elif bound.active == "active" and self._readiness.is_confirmed(provider):
-            epoch = self._readiness.run_of(provider)
+            epoch = self._readiness.single_epoch(provider)
             if 0 < known < epoch:
                 return True
             self._saved.save(provider, SavedBoundTarget(provider_epoch=epoch))
@@ -140,14 +140,16 @@ class Mirrors:
 
         With dependents here the barrier does it, in order.
         """
-        if not any(self._is_alive(name) for name in self._users(provider)) and not self._is_barred(provider):
+        if not any(self._is_alive(name) for name in self._users(provider)) and not self._has_barrier(
+            provider
+        ):
             mirror = self._view.observed(mirror_of(provider))
             if mirror.active == "active" and provider not in self._busy:
                 self._run("stop", provider, mirror.unit)
 
     def _linger(self, provider: UnitName) -> None:
         since = self._idle_since.setdefault(provider, self._view.now)
-        if since + LINGER_USEC <= self._view.now and not self._is_barred(provider):
+        if since + LINGER_USEC <= self._view.now and not self._has_barrier(provider):
             del self._idle_since[provider]
             self._run("stop", provider, mirror_of(provider))
             if not self._view.observed(bound_of(provider)).is_gone:
@@ -161,66 +163,70 @@ class Mirrors:
         up with every start, whose gate asks for the provider.
         """
         bound = [name for name in users if self._binds(name, provider)]
-        if provider in self._fallen:  # its end is dealt with: what can do without it may be back
+        if provider in self._stopped_users:  # its end is dealt with: what can do without it may be back
             bound = [name for name in bound if provider in self._view.specs[name].binds_to]
         mirror_stops = self._barriers.mirror_stops
         is_awaited = mirror_stops.would_cancel(provider, bound)
-        is_kept = is_behind or is_awaited or any(map(self._is_alive, self._staying(provider, users)))
-        exposed = [name for name in bound if not mirror_stops.is_shut_out(name)]
-        if is_kept and not exposed:
+        is_kept = is_behind or is_awaited or any(map(self._is_alive, self._survivors(provider, users)))
+        may_run = [name for name in bound if not mirror_stops.is_surely_down(name)]
+        if is_kept and not may_run:
             self._saved.save(provider, NO_BOUND_TARGET)
             self._view.outbox.enqueue([provider] if is_behind else [])
-        elif is_awaited and not is_behind and all(self._will_go(name, provider) for name in exposed):
-            for seen in map(
-                self._view.observed, exposed
+        elif is_awaited and not is_behind and all(self._will_stop(name, provider) for name in may_run):
+            for observed in map(
+                self._view.observed, may_run
             ):  # this is done at every look: each is stopped once
-                if not (seen.is_down or seen.is_unclear or self._view.jobs.is_being_stopped(seen.unit)):
-                    self._take_along(seen.unit, provider)
+                if not (
+                    observed.is_down
+                    or observed.is_unclear
+                    or self._view.jobs.is_being_stopped(observed.unit)
+                ):
+                    self._propagate_stop(observed.unit, provider)
         else:
             # Not by the target alone: it carries no job to what could run without the provider, and an agent
             # that is started anew could not tell from it whose stop this was.
             for name in bound:
-                self._take_along(name, provider)
+                self._propagate_stop(name, provider)
             self._run("stop", provider, bound_of(provider))
 
-    def _will_go(self, unit: UnitName, provider: UnitName) -> bool:
+    def _will_stop(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit will soon be down behind a closed gate, without a stop of the bound target."""
         return provider in self._view.specs[unit].binds_to and unit not in self._view.stop_failed
 
-    def _take_along(self, unit: UnitName, provider: UnitName) -> None:
+    def _propagate_stop(self, unit: UnitName, provider: UnitName) -> None:
         """Stop a unit until the provider is back; at an open gate an instance may have started unseen."""
         view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
         if not view.observed(unit).is_gone:
             self._barriers.note_stopped_by(unit, provider)
             view.jobs.stop(unit)
-        elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_shut_out(unit):
-            mirror_stops.note_unseen(unit, provider)
+        elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_surely_down(unit):
+            mirror_stops.note_unobserved(unit, provider)
             view.jobs.stop(unit)
 
-    def _insist(self, provider: UnitName, users: list[UnitName]) -> None:
+    def _repeat_stops(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop again what ran on after it was to go down with the provider; not what was started anew."""
-        view, fallen = self._view, self._fallen.setdefault(provider, {})
+        view, stopped = self._view, self._stopped_users.setdefault(provider, {})
         for name in users:
             if self._barriers.stopped_by.get(name) != provider or not self._binds(name, provider):
                 continue
             if view.observed(name).is_down and provider not in view.specs[name].binds_to:
-                fallen[name] = None
-            is_left = view.observed(name).is_up and name not in fallen
-            if is_left and name not in view.stop_failed and not view.jobs.is_being_stopped(name):
+                stopped[name] = None
+            still_runs = view.observed(name).is_up and name not in stopped
+            if still_runs and name not in view.stop_failed and not view.jobs.is_being_stopped(name):
                 view.jobs.stop(name)
 
-    def _stop_short(self, provider: UnitName, users: list[UnitName]) -> None:
+    def _stop_underserved(self, provider: UnitName, users: list[UnitName]) -> None:
         """Stop what is bound to more instances than are left, or to one that is up elsewhere only."""
         for name in users:
             spec = self._view.spec(name)
             if spec is None or provider not in spec.binds_to:
                 continue
-            is_short = self._view.observed(name).is_up and not self._readiness.serves(provider, spec)
-            if is_short and name not in self._view.stop_failed:
+            is_underserved = self._view.observed(name).is_up and not self._readiness.serves(provider, spec)
+            if is_underserved and name not in self._view.stop_failed:
                 self._barriers.note_stopped_by(name, provider)
                 self._view.jobs.stop(name)
 
-    def _is_barred(self, provider: UnitName) -> bool:
+    def _has_barrier(self, provider: UnitName) -> bool:
         return self._barriers.is_raised(provider) or self._barriers.is_served(provider)
 
     def _users(self, provider: UnitName) -> list[UnitName]:
@@ -242,7 +248,7 @@ class Mirrors:
         is_bound = unit in self._view.state.edges.bound_by.get(provider, {})
         return is_bound or (spec is not None and provider in spec.binds_to)
 
-    def _mark(self, provider: UnitName, *, is_up: bool) -> None:
+    def _set_up_file(self, provider: UnitName, *, is_up: bool) -> None:
         if is_up and provider not in self._files:
             self._files[provider] = None
             self._view.outbox.put(WriteUp(unit=provider))

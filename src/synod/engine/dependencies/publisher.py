@@ -26,54 +26,54 @@ class Publisher:
         self._restart_deps = restart_deps
         self._holds: dict[UnitName, int] = {}
         """Units whose hold was started, and the job for it."""
-        self._judged: dict[UnitName, None] = {}
+        self._reconciled: dict[UnitName, None] = {}
         """Units that this agent has looked at by the log of today: before, it tells nobody of them."""
 
     def reconcile(self, unit: UnitName) -> None:
         """Bring what the others know of one unit in line with what it does."""
-        view, seen, hold = self._view, self._view.observed(unit), self._view.observed(hold_of(unit))
+        view, observed, hold = self._view, self._view.observed(unit), self._view.observed(hold_of(unit))
         if not view.are_units_read:
             return  # until then the word of the agent before this one counts
         spec = view.spec(unit)
         grant = view.grant(unit)
-        is_ours = view.is_current and spec is not None and (grant is not None or not spec.is_exclusive)
-        is_held = hold.is_up  # also while it passes a reload on
-        is_bare = seen.is_up and hold.active in DOWN_STATES and not hold.job
-        if is_ours and is_bare:
-            is_coming = view.jobs.is_being_started(unit)  # and the hold with it
+        may_export = view.is_current and spec is not None and (grant is not None or not spec.is_exclusive)
+        has_hold = hold.is_up  # also while it passes a reload on
+        lacks_hold = observed.is_up and hold.active in DOWN_STATES and not hold.job
+        if may_export and lacks_hold:
+            is_starting = view.jobs.is_being_started(unit)  # and the hold with it
             if (
                 unit not in self._holds
                 and unit in view.open_gates
-                and not is_coming
+                and not is_starting
                 and not view.is_shutting_down
             ):
                 self._holds[unit] = view.jobs.run("start", hold_of(unit), self._hold_done)
-        if is_held or not seen.is_up or unit not in view.open_gates:
+        if has_hold or not observed.is_up or unit not in view.open_gates:
             self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
         # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
-        is_over = is_bare and not seen.job and self._barriers.is_for_a_restart(unit)
-        if is_over or (seen.is_up and (is_held or unit in view.stop_failed)):
+        has_restart_ended = lacks_hold and not observed.job and self._barriers.is_for_a_restart(unit)
+        if has_restart_ended or (observed.is_up and (has_hold or unit in view.stop_failed)):
             self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
-        is_going = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
+        is_going_down = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
         # What was told before is taken back by its barrier, and what is about to stop is not told any more.
-        is_told = self._readiness.exported(unit) and unit in self._judged
-        is_going = is_going or (self._is_about_to_stop(unit) and not is_told)
-        if view.is_current and unit not in self._judged:
-            self._judged[unit] = None
+        is_published = self._readiness.exported(unit) and unit in self._reconciled
+        is_going_down = is_going_down or (self._is_about_to_stop(unit) and not is_published)
+        if view.is_current and unit not in self._reconciled:
+            self._reconciled[unit] = None
             if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
                 view.outbox.enqueue([unit])  # its mirrors have waited for that
-        is_up = is_ours and is_held and seen.is_up and not is_going
+        is_up = may_export and has_hold and observed.is_up and not is_going_down
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
-            is_stopping = self._barriers.is_raised(unit) or seen.job in DOWN_JOBS
-            self._restart_deps.before_news(unit, is_up=is_up)
+            is_stopping = self._barriers.is_raised(unit) or observed.job in DOWN_JOBS
+            self._restart_deps.before_publish(unit, is_up=is_up)
             self._readiness.publish(unit, epoch, is_up=is_up, is_stopping=is_stopping)
-        if seen.is_gone:
+        if observed.is_gone:
             self._barriers.lower(unit)
 
     def is_known(self, unit: UnitName) -> bool:
         """Whether readiness is right about this node's copy of a unit: a new agent has to look first."""
-        return unit in self._judged or unit not in self._view.specs
+        return unit in self._reconciled or unit not in self._view.specs
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
         """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""

@@ -15,11 +15,11 @@ from synod.engine.protocol.messages import Announce, Export, Ready
 from synod.model.commands import NodeState
 from synod.model.spec import UnitSpec
 
-_SPEAKING = (NodeState.ONLINE, NodeState.LEAVING, NodeState.UNMANAGED)
+_LIVE_STATES = (NodeState.ONLINE, NodeState.LEAVING, NodeState.UNMANAGED)
 
 
 @dataclass(slots=True)
-class _Voice:
+class _PeerExports:
     """What one node says it exports."""
 
     boot: str = ""
@@ -33,11 +33,11 @@ class Readiness:
 
     def __init__(self, view: NodeView, up_files: tuple[UnitName, ...], gates: dict[UnitName, Epoch]) -> None:
         self._view = view
-        self._voices: dict[NodeName, _Voice] = {}
-        self._known: Final = dict.fromkeys(up_files)
+        self._peers: dict[NodeName, _PeerExports] = {}
+        self._inherited: Final = dict.fromkeys(up_files)
         """What was up as an earlier agent of this node knew: good until those who run it have spoken."""
-        self._mine = {unit: gates[unit] for unit in up_files if unit in gates}
-        self._fresh: dict[NodeName, dict[NodeName, None]] = {}
+        self._exports = {unit: gates[unit] for unit in up_files if unit in gates}
+        self._routes: dict[NodeName, dict[NodeName, None]] = {}
         """Nodes that have spoken on the present stream, or by way of peers that still hear them: what others
         said before may be old.
         """
@@ -47,25 +47,27 @@ class Readiness:
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes on which the unit is up."""
         nodes = self._view.state.nodes
-        found = [self._view.me] if unit in self._mine else []
-        for name, voice in self._voices.items():
+        found = [self._view.me] if unit in self._exports else []
+        for name, record in self._peers.items():
             row = nodes.get(name)
-            if unit not in voice.exports or row is None or row.state not in _SPEAKING:
+            if unit not in record.exports or row is None or row.state not in _LIVE_STATES:
                 continue
-            if voice.boot == row.boot and self._is_granted(unit, name, voice.exports[unit]):
+            if record.boot == row.boot and self._is_granted(unit, name, record.exports[unit]):
                 found.append(name)
-        if unit in self._known:
-            found += self._mute(unit)
+        if unit in self._inherited:
+            found += self._unannounced_hosts(unit)
         return tuple(sorted(found))
 
-    def runners(self, unit: UnitName) -> tuple[NodeName, ...]:
+    def job_targets(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes to which an order for the unit goes; of who has not spoken yet the log tells."""
         view = self._view
-        spoken = (*self._voices, *([view.me] if view.are_units_read else []))
+        announced = (*self._peers, *([view.me] if view.are_units_read else []))
         presumed = [
             name
             for name, active in view.row(unit).observed.items()
-            if active == "active" and name not in spoken and view.state.nodes[name].state is NodeState.ONLINE
+            if active == "active"
+            and name not in announced
+            and view.state.nodes[name].state is NodeState.ONLINE
         ]
         return tuple(sorted({*self.holders(unit), *presumed}))
 
@@ -74,18 +76,20 @@ class Readiness:
         row, holders = self._view.row(unit), self.holders(unit)
         nodes = [grant.node for grant in row.grants.values()]
         if row.is_per_node:
-            there = (name for name in row.observed if self._view.state.nodes[name].state is NodeState.ONLINE)
-            nodes = [name for name in there if not row.has_ended_on(name)]
+            online = (
+                name for name in row.observed if self._view.state.nodes[name].state is NodeState.ONLINE
+            )
+            nodes = [name for name in online if not row.has_ended_on(name)]
         return {row.observed.get(name) for name in nodes if name not in holders}
 
-    def _mute(self, unit: UnitName) -> list[NodeName]:
+    def _unannounced_hosts(self, unit: UnitName) -> list[NodeName]:
         """List the nodes that have the unit by the log, and have said nothing since this agent began."""
         row, nodes = self._view.row(unit), self._view.state.nodes
         names = row.hosts()
         return [
             name
             for name in names
-            if name != self._view.me and name not in self._voices and nodes[name].state in _SPEAKING
+            if name != self._view.me and name not in self._peers and nodes[name].state in _LIVE_STATES
         ]
 
     def _is_granted(self, unit: UnitName, node: NodeName, epoch: Epoch) -> bool:
@@ -106,20 +110,20 @@ class Readiness:
         """
         holders = self.holders(provider)
         if is_sure:
-            holders = tuple(name for name in holders if name == self._view.me or name in self._fresh)
+            holders = tuple(name for name in holders if name == self._view.me or name in self._routes)
         return self.suffice(holders, provider, spec)
 
     def suffice(self, holders: Collection[NodeName], provider: UnitName, spec: UnitSpec | None) -> bool:
         """Whether instances of a provider on these nodes are what a unit asks for."""
-        beside = self.colocated_nodes(provider, spec)
-        if beside and not any(name in holders for name in beside):
+        colocated = self.colocated_nodes(provider, spec)
+        if colocated and not any(name in holders for name in colocated):
             return False
         share = spec.share_of(provider) if spec is not None else None
         if share is None:
             return bool(holders)
         nodes = [node for name, node in self._view.state.nodes.items() if name in holders]
         return share.count <= sum(
-            all(one.holds(node.attribute(one.attribute)) for one in share.where) for node in nodes
+            all(term.holds(node.attribute(term.attribute)) for term in share.where) for node in nodes
         )
 
     def colocated_nodes(self, provider: UnitName, spec: UnitSpec | None) -> tuple[NodeName, ...]:
@@ -138,7 +142,7 @@ class Readiness:
 
         But for a proof: of an incarnation that was fenced nothing runs any more.
         """
-        claims = [(name, voice.boot) for name, voice in self._voices.items() if unit in voice.exports]
+        claims = [(name, record.boot) for name, record in self._peers.items() if unit in record.exports]
         return [name for name, boot in claims if not self._is_fenced(name, boot)]
 
     def _is_fenced(self, name: NodeName, boot: str) -> bool:
@@ -150,18 +154,18 @@ class Readiness:
 
         What runs already is not stopped for the want of it: a stream that is reset is no news of a provider.
         """
-        return any(name == self._view.me or name in self._fresh for name in self.holders(unit))
+        return any(name == self._view.me or name in self._routes for name in self.holders(unit))
 
-    def is_heard(self, peer: NodeName) -> bool:
+    def has_route(self, peer: NodeName) -> bool:
         """Whether a peer has told of its units by a way that is still there, and so can answer a barrier."""
-        return peer in self._fresh
+        return peer in self._routes
 
     def agent_of(self, peer: NodeName) -> tuple[str, int] | None:
         """Return the incarnation and the agent of a peer that has spoken last; None if none has."""
-        voice = self._voices.get(peer)
-        return (voice.boot, voice.agent) if voice is not None else None
+        record = self._peers.get(peer)
+        return (record.boot, record.agent) if record is not None else None
 
-    def run_of(self, unit: UnitName) -> Epoch:
+    def single_epoch(self, unit: UnitName) -> Epoch:
         """Return the epoch of the only copy of a unit, by a word that is not old; else EPOCH_NONE.
 
         Of such a unit a later epoch shows that it was down in between (safety rule 5.2).
@@ -170,37 +174,37 @@ class Readiness:
         is_single = spec is not None and spec.instances == 1 and not spec.starts_first
         if not is_single or len(holders) != 1 or not self.is_confirmed(unit):
             return EPOCH_NONE
-        exports = self._mine if holders[0] == self._view.me else self._voices[holders[0]].exports
+        exports = self._exports if holders[0] == self._view.me else self._peers[holders[0]].exports
         return exports[unit]
 
     def lost(self, peer: NodeName) -> None:
         """Note that a peer cannot be heard any more, nor whom it heard."""
-        for node in list(self._fresh):
+        for node in list(self._routes):
             self.route_lost(node, by=peer)
 
     def route_lost(self, node: NodeName, *, by: NodeName) -> None:
         """Note that a node's words do not come any more by way of a peer, or not without a gap."""
-        ways = self._fresh.get(node, {})
-        if by in ways:
-            del ways[by]
-            if not ways:
-                del self._fresh[node]
+        relays = self._routes.get(node, {})
+        if by in relays:
+            del relays[by]
+            if not relays:
+                del self._routes[node]
                 self._view.outbox.enqueue(self.exports_of(node))
 
     def exported(self, unit: UnitName) -> bool:
         """Whether this node says that the unit is up here."""
-        return unit in self._mine
+        return unit in self._exports
 
     def epoch(self, unit: UnitName) -> Epoch | None:
         """Return under which grant this node says that the unit is up here; None: it does not."""
-        return self._mine.get(unit)
+        return self._exports.get(unit)
 
     def publish(self, unit: UnitName, epoch: Epoch, *, is_up: bool, is_stopping: bool) -> None:
         """Tell every node that can be reached that an export of this one changed."""
         if is_up:
-            self._mine[unit] = epoch
+            self._exports[unit] = epoch
         else:
-            self._mine.pop(unit, None)
+            self._exports.pop(unit, None)
         self.sequence += 1
         self._view.outbox.enqueue([unit])
         message = Ready(
@@ -212,57 +216,57 @@ class Readiness:
             is_up=is_up,
             is_stopping=is_stopping,
         )
-        for helper, node in self._view.routes:
-            self._view.outbox.send_via(helper, node, message)
+        for relay, node in self._view.routes:
+            self._view.outbox.send_via(relay, node, message)
 
-    def announce(self, helper: NodeName, node: NodeName) -> None:
+    def announce(self, relay: NodeName, node: NodeName) -> None:
         """Tell a node, by a new way, all that this one exports."""
-        exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._mine.items())
+        exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._exports.items())
         message = Announce(
             boot=self._view.boot, agent=self._view.agent, exports=exports, sequence=self.sequence
         )
-        self._view.outbox.send_via(helper, node, message)
+        self._view.outbox.send_via(relay, node, message)
 
     def receive_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
         """Replace what a node said before, unless it has said something later by another way."""
-        old = self._voices.get(peer, _Voice())
+        old = self._peers.get(peer, _PeerExports())
         if message.boot == old.boot and message.agent < old.agent:
             return
-        self._fresh.setdefault(peer, {})[by] = None
-        if peer not in self._voices:
-            self._view.outbox.enqueue(self._known)
+        self._routes.setdefault(peer, {})[by] = None
+        if peer not in self._peers:
+            self._view.outbox.enqueue(self._inherited)
         exports = {export.unit: export.epoch for export in message.exports}
         known = old.sequence if (old.boot, old.agent) == (message.boot, message.agent) else 0
         if not 0 < message.sequence < known:
             sequence = max(known, message.sequence)
-            self._voices[peer] = _Voice(message.boot, message.agent, sequence, exports)
+            self._peers[peer] = _PeerExports(message.boot, message.agent, sequence, exports)
         self._view.outbox.enqueue([*old.exports, *exports])
 
     def receive_ready(self, peer: NodeName, message: Ready) -> bool:
         """Take one changed export; return whether it was news."""
-        voice = self._voices.get(peer)
-        if voice is None or (voice.boot, voice.agent) != (message.boot, message.agent):
+        record = self._peers.get(peer)
+        if record is None or (record.boot, record.agent) != (message.boot, message.agent):
             return False
         # What may run everywhere has no epoch, also when it had one until now.
-        is_older = EPOCH_NONE < message.epoch < voice.exports.get(message.unit, EPOCH_NONE)
-        if message.sequence <= voice.sequence or is_older:
+        is_older = EPOCH_NONE < message.epoch < record.exports.get(message.unit, EPOCH_NONE)
+        if message.sequence <= record.sequence or is_older:
             return False
-        voice.sequence = message.sequence
+        record.sequence = message.sequence
         if message.is_up:
-            voice.exports[message.unit] = message.epoch
+            record.exports[message.unit] = message.epoch
         else:
-            voice.exports.pop(message.unit, None)
+            record.exports.pop(message.unit, None)
         self._view.outbox.enqueue([message.unit])
         return True
 
     def retract(self, peer: NodeName, unit: UnitName) -> None:
         """Forget an export whose barrier has begun."""
-        voice = self._voices.get(peer)
-        if voice is not None:
-            voice.exports.pop(unit, None)
+        record = self._peers.get(peer)
+        if record is not None:
+            record.exports.pop(unit, None)
         self._view.outbox.enqueue([unit])
 
     def exports_of(self, peer: NodeName) -> tuple[UnitName, ...]:
         """List what a peer said it exports, whatever its state, or may have said to an earlier agent."""
-        voice = self._voices.get(peer)
-        return tuple(voice.exports if voice is not None else self._known)
+        record = self._peers.get(peer)
+        return tuple(record.exports if record is not None else self._inherited)

@@ -10,10 +10,10 @@ from typing import Final
 from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import NO_UNIT, NodeView
-from synod.engine.dependencies.graph import leaving
+from synod.engine.dependencies.graph import pending_stop
 from synod.engine.dependencies.start_check import StartCheck
 
-AGAIN_USEC: Final = Usec(1 * USEC_PER_SEC)
+RECHECK_USEC: Final = Usec(1 * USEC_PER_SEC)
 
 
 class Rechecks:
@@ -24,31 +24,33 @@ class Rechecks:
         self._start_check = start_check
         self._waiting: dict[UnitName, UnitName] = {}
         """Who waits, and one for which it does."""
-        self._again_at = Usec(0)
+        self._recheck_at = Usec(0)
 
     @property
     def deadline(self) -> Usec | None:
         """When to look again."""
-        return self._again_at if self._waiting else None
+        return self._recheck_at if self._waiting else None
 
     def reconcile(self, unit: UnitName) -> None:
         """Note whether a unit waits here for one in order with it, or the hold of one that is up does."""
         view = self._view
         is_here = unit in view.specs and (view.grant(unit) is not None or not view.is_exclusive(unit))
-        is_shut = view.observed(unit).is_down or view.is_without_hold(unit)
-        is_meant = is_here and is_shut and (view.row(unit).is_due or view.observed(unit).is_called)
-        pending = self._awaited(unit) if is_meant else None
+        is_at_gate = view.observed(unit).is_down or view.is_without_hold(unit)
+        should_start = is_here and is_at_gate and (view.row(unit).is_due or view.observed(unit).is_called)
+        pending = self._awaited(unit) if should_start else None
         if pending is None:
             self._waiting.pop(unit, None)
             return
         if not self._waiting:
-            self._again_at = Usec(view.now + AGAIN_USEC)
+            self._recheck_at = Usec(view.now + RECHECK_USEC)
         self._waiting[unit] = pending
 
     def _awaited(self, unit: UnitName) -> UnitName | None:
-        return self._start_check.pending(unit, self._waiting.get(unit, NO_UNIT)) or leaving(self._view, unit)
+        return self._start_check.pending(unit, self._waiting.get(unit, NO_UNIT)) or pending_stop(
+            self._view, unit
+        )
 
     def tick(self) -> None:
         """Look at all that wait."""
-        self._again_at = Usec(self._view.now + AGAIN_USEC)
+        self._recheck_at = Usec(self._view.now + RECHECK_USEC)
         self._view.outbox.enqueue(self._waiting)

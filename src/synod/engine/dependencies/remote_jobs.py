@@ -22,32 +22,32 @@ from synod.model.commands import NodeState
 
 TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
 """Longer than the 90 s that PID 1 gives a start or a stop."""
-WITH: Final = "reload-with"
+RELOAD_WITH: Final = "reload-with"
 """The verb of a reload that was passed on: it matters to nobody whether it succeeds."""
-VERBS: Final = ("restart", "reload", WITH)
+VERBS: Final = ("restart", "reload", RELOAD_WITH)
 _GONE: Final = (NodeState.LOST, NodeState.FENCED, NodeState.LEFT)
 
 
 @dataclass(slots=True)
-class _Round:
+class _ReloadBatch:
     """Reloads of several units for one client."""
 
-    left: int
-    told: list[str] = field(default_factory=list)
+    remaining: int
+    messages: list[str] = field(default_factory=list)
 
 
 @dataclass(slots=True)
-class _Given:
+class _PendingJob:
     client: int
     unit: UnitName
     verb: str
     deadline: Usec
     missing: dict[NodeName, None] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
-    round: _Round | None = None
+    batch: _ReloadBatch | None = None
     cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
     """Nodes to which there has been no stream since, with their agents then: only those can answer."""
-    silent: list[NodeName] = field(default_factory=list)
+    unanswered: list[NodeName] = field(default_factory=list)
 
 
 class RemoteJobs:
@@ -57,48 +57,52 @@ class RemoteJobs:
         self._view = view
         self._readiness = readiness
         self._count = 0
-        self._given: dict[int, _Given] = {}
-        self._taken: set[tuple[NodeName, int]] = set()
+        self._pending: dict[int, _PendingJob] = {}
+        self._running: set[tuple[NodeName, int]] = set()
         """The sender and the number of each remote job that is running here."""
-        self._passed: dict[UnitName, None] = {}
+        self._propagated: dict[UnitName, None] = {}
         """Units reloaded here because others were: that is not passed on again."""
 
     @property
     def deadline(self) -> Usec | None:
         """When the first answer is overdue."""
-        return min(given.deadline for given in self._given.values()) if self._given else None
+        return min(pending.deadline for pending in self._pending.values()) if self._pending else None
 
     def submit(self, client: int, unit: UnitName, verb: str) -> bool:
         """Send an order to every node that runs the unit; return whether there is one."""
-        holders = self._readiness.runners(unit)
+        holders = self._readiness.job_targets(unit)
         if not holders:
             return False
         self._count += 1
-        given = _Given(client, unit, verb, Usec(self._view.now + TIMEOUT_USEC), dict.fromkeys(holders))
-        self._given[self._count] = given
+        pending = _PendingJob(
+            client, unit, verb, Usec(self._view.now + TIMEOUT_USEC), dict.fromkeys(holders)
+        )
+        self._pending[self._count] = pending
         for node in holders:
             self._send(node, RemoteJob(order=self._count, unit=unit, verb=verb))
         return True
 
     def pass_reload(self, client: int, unit: UnitName) -> None:
         """Reload what is reloaded with a unit of this node; the client is told when all have been."""
-        with_it: dict[UnitName, None] = {unit: None}
-        queue = [] if unit in self._passed else [unit]
-        self._passed.pop(unit, None)
+        visited: dict[UnitName, None] = {unit: None}
+        queue = [] if unit in self._propagated else [unit]
+        self._propagated.pop(unit, None)
         for current in queue:
             for name in self._view.state.edges.reloaded_with.get(current, ()):
-                if name not in with_it and self._readiness.runners(name):
-                    with_it[name] = None
+                if name not in visited and self._readiness.job_targets(name):
+                    visited[name] = None
                     queue.append(name)
-        remote_jobs = [(node, name) for name in queue[1:] for node in self._readiness.runners(name)]
+        remote_jobs = [(node, name) for name in queue[1:] for node in self._readiness.job_targets(name)]
         if not remote_jobs:
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
-        deadline, together = Usec(self._view.now + TIMEOUT_USEC), _Round(len(remote_jobs))
+        deadline, batch = Usec(self._view.now + TIMEOUT_USEC), _ReloadBatch(len(remote_jobs))
         for node, name in remote_jobs:
             self._count += 1
-            self._given[self._count] = _Given(client, name, "reload", deadline, {node: None}, round=together)
-            self._send(node, RemoteJob(order=self._count, unit=name, verb=WITH))
+            self._pending[self._count] = _PendingJob(
+                client, name, "reload", deadline, {node: None}, batch=batch
+            )
+            self._send(node, RemoteJob(order=self._count, unit=name, verb=RELOAD_WITH))
 
     def _send(self, node: NodeName, order: RemoteJob) -> None:
         if node == self._view.me:
@@ -108,21 +112,21 @@ class RemoteJobs:
 
     def execute(self, peer: NodeName, order: RemoteJob) -> None:
         """Carry out an order, once however often it arrives."""
-        if order.verb not in VERBS or (peer, order.order) in self._taken:
+        if order.verb not in VERBS or (peer, order.order) in self._running:
             return
         is_unread = not self._view.are_units_read and self._view.me in self._view.row(order.unit).reports
         if order.unit not in self._view.specs and not is_unread:
             self._answer(peer, order.order, "no such annotated unit")
         else:
-            if order.verb == WITH:
-                self._passed[order.unit] = None
-            verb = "reload" if order.verb == WITH else order.verb
+            if order.verb == RELOAD_WITH:
+                self._propagated[order.unit] = None
+            verb = "reload" if order.verb == RELOAD_WITH else order.verb
             on_done = partial(self._job_done, peer, order.order)
             self._view.jobs.run(verb, order.unit, on_done, is_ordered=verb == "restart")
-            self._taken.add((peer, order.order))
+            self._running.add((peer, order.order))
 
     def _job_done(self, peer: NodeName, order: int, done: JobDone) -> None:
-        self._taken.remove((peer, order))
+        self._running.remove((peer, order))
         self._answer(peer, order, done.text or done.result)
 
     def _answer(self, peer: NodeName, order: int, result: str) -> None:
@@ -133,54 +137,59 @@ class RemoteJobs:
 
     def receive_done(self, peer: NodeName, message: RemoteJobDone) -> None:
         """Take an answer; the client is answered with the last one."""
-        given = self._given.get(message.order)
-        if given is None or peer not in given.missing:
+        pending = self._pending.get(message.order)
+        if pending is None or peer not in pending.missing:
             return
-        del given.missing[peer]
+        del pending.missing[peer]
         if message.result != "done":
-            given.failures.append(f"{peer}: {message.result}")
+            pending.failures.append(f"{peer}: {message.result}")
         self._conclude(message.order)
 
     def reconcile(self) -> None:
         """Wait no longer for a node that is lost, or whose agent is not the one that had the order."""
         view = self._view
-        for number, given in list(self._given.items()):
-            for node in [node for node in given.missing if node != view.me]:
+        for number, pending in list(self._pending.items()):
+            for node in [node for node in pending.missing if node != view.me]:
                 agent, row = self._readiness.agent_of(node), view.state.nodes.get(node)
                 if node not in view.connected and agent is not None:
-                    given.cut_off.setdefault(node, agent)
+                    pending.cut_off.setdefault(node, agent)
                 is_gone = not view.is_reachable(node) and (row is None or row.state in _GONE)
-                if is_gone or given.cut_off.get(node, agent) != agent:
-                    del given.missing[node]
-                    given.silent.append(node)
+                if is_gone or pending.cut_off.get(node, agent) != agent:
+                    del pending.missing[node]
+                    pending.unanswered.append(node)
             self._conclude(number)
 
     def _conclude(self, number: int) -> None:
-        given = self._given[number]
-        if given.missing:
+        pending = self._pending[number]
+        if pending.missing:
             return
-        del self._given[number]
-        unit, verb, failures, nodes = given.unit, given.verb, given.failures, ", ".join(given.silent)
+        del self._pending[number]
+        unit, verb, failures, nodes = (
+            pending.unit,
+            pending.verb,
+            pending.failures,
+            ", ".join(pending.unanswered),
+        )
         texts = [f"{verb} of {unit} failed ({'; '.join(failures)})"] if failures else []
         if nodes:
             texts.append(f"no answer from {nodes}; whether {unit} was {verb}ed there is unknown")
         known = ExitStatus.FAILURE if failures else ExitStatus.SUCCESS
-        self._end(given, ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
+        self._end(pending, ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
 
-    def _end(self, given: _Given, status: ExitStatus, text: str) -> None:
-        if given.round is None:
-            self._view.outbox.put(Reply(client=given.client, status=status, text=text))
+    def _end(self, pending: _PendingJob, status: ExitStatus, text: str) -> None:
+        if pending.batch is None:
+            self._view.outbox.put(Reply(client=pending.client, status=status, text=text))
             return
-        given.round.left -= 1
-        given.round.told += [text] if text else []
-        if not given.round.left:
-            text = "; ".join(given.round.told)
-            self._view.outbox.put(Reply(client=given.client, status=ExitStatus.SUCCESS, text=text))
+        pending.batch.remaining -= 1
+        pending.batch.messages += [text] if text else []
+        if not pending.batch.remaining:
+            text = "; ".join(pending.batch.messages)
+            self._view.outbox.put(Reply(client=pending.client, status=ExitStatus.SUCCESS, text=text))
 
     def tick(self) -> None:
         """Report what was not answered in time as unknown."""
-        for number, given in list(self._given.items()):
-            if given.deadline <= self._view.now:
-                given.silent += given.missing
-                given.missing.clear()
+        for number, pending in list(self._pending.items()):
+            if pending.deadline <= self._view.now:
+                pending.unanswered += pending.missing
+                pending.missing.clear()
                 self._conclude(number)

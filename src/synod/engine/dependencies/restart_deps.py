@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from synod.base.ids import NodeName, UnitName
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.graph import falling
+from synod.engine.dependencies.graph import propagated_stops
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.requests import HoldRequest
@@ -32,7 +32,7 @@ class _Restart:
 
     entry: int
     running: _Running
-    is_typed: bool
+    is_manual: bool
     """Else it is by Restart=, which starts nothing that is only wanted."""
 
 
@@ -47,26 +47,26 @@ class RestartDependencies:
         self._barriers = barriers
         self._proposals = proposals
         self._restarts: dict[UnitName, _Restart] = {}
-        self._ends: dict[UnitName, _Running] = {}
+        self._running_at_stop: dict[UnitName, _Running] = {}
         """What ran when a unit went down whose hold may yet ask for a restart."""
 
-    def before_news(self, unit: UnitName, *, is_up: bool) -> None:
+    def before_publish(self, unit: UnitName, *, is_up: bool) -> None:
         """Note what runs before others are told that a unit is down: what is bound goes down at once."""
-        self._ends.pop(unit, None)
+        self._running_at_stop.pop(unit, None)
         if not is_up and unit in self._view.state.edges.bound_by:
-            self._ends[unit] = self._running(unit)
+            self._running_at_stop[unit] = self._running(unit)
 
     def note(self, request: HoldRequest) -> None:
         """Note what runs, before the barrier of a restart is raised."""
-        running, earlier = self._running(request.unit), self._ends.pop(request.unit, {})
+        running, previous = self._running(request.unit), self._running_at_stop.pop(request.unit, {})
         if not request.has_failed:  # as on one node, Restart= does not reach what the crash has stopped
-            running |= earlier
+            running |= previous
         self._restarts[request.unit] = _Restart(self._view.state.applied, running, not request.has_failed)
 
     def _running(self, unit: UnitName) -> _Running:
         running, queue = {unit: self._readiness.holders(unit)}, [unit]
         for current in queue:
-            for name in falling(self._view, current):
+            for name in propagated_stops(self._view, current):
                 if name not in running and (holders := self._readiness.holders(name)):
                     running[name] = holders
                     queue.append(name)
@@ -77,10 +77,10 @@ class RestartDependencies:
         for unit in [unit for unit in self._restarts if not self._barriers.is_awaited(unit)]:
             restart = self._restarts.pop(unit)
             if self._view.observed(unit).job not in ("", "stop"):
-                for name in self._lacking(unit, restart):
+                for name in self._needed_starts(unit, restart):
                     self._set_desired(name, restart.entry)
 
-    def _lacking(self, unit: UnitName, restart: _Restart) -> dict[UnitName, None]:
+    def _needed_starts(self, unit: UnitName, restart: _Restart) -> dict[UnitName, None]:
         """Name what the units pull in that have gone down with one, and is not on its way back."""
         found = dict[UnitName, None]()
         for name, holders in restart.running.items():
@@ -88,8 +88,8 @@ class RestartDependencies:
             if name == unit or (row.desired is Desired.STOPPED and row.revision > restart.entry):
                 continue
             if spec is not None and set(holders) - set(self._readiness.holders(name)):
-                others = spec.pulled_in if restart.is_typed else spec.requires
-                found |= {one: None for one in others if self._is_idle(one, spec)}
+                others = spec.pulled_in if restart.is_manual else spec.requires
+                found |= {other: None for other in others if self._is_idle(other, spec)}
         return {name: None for name in found if name not in restart.running}
 
     def _is_idle(self, provider: UnitName, user: UnitSpec) -> bool:
@@ -104,8 +104,8 @@ class RestartDependencies:
     def _set_desired(self, unit: UnitName, entry: int) -> None:
         """Want a unit, unless that would undo a stop that is later than the restart."""
         view, rows = self._view, self._view.state.rows
-        under_way = map(self._proposals.proposed_state, pulled_in(rows, unit))
-        if is_stopped_since(rows, unit, entry) or Desired.STOPPED in under_way:
+        proposed = map(self._proposals.proposed_state, pulled_in(rows, unit))
+        if is_stopped_since(rows, unit, entry) or Desired.STOPPED in proposed:
             return
         set_desired = SetDesired(
             unit=unit, desired=Desired.STARTED, node=view.me, revision=view.row(unit).revision

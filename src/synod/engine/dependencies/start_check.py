@@ -16,9 +16,9 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import NEVER, USEC_PER_SEC, Usec
 from synod.engine.context.view import NO_UNIT, NodeView
-from synod.engine.dependencies.conflicts import conflicting_unit, left_of
+from synod.engine.dependencies.conflicts import conflicting_unit, why_not_down
 from synod.engine.dependencies.eligibility import Eligibility
-from synod.engine.dependencies.graph import ground, leaving
+from synod.engine.dependencies.graph import all_dependencies, pending_stop
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.model.commands import Desired, NodeState
@@ -31,7 +31,7 @@ from synod.planner.units.constraints import awaited, stands_in_the_way
 
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
 """How long the failure of an instance has to stand: it may be that of the run before the last word."""
-TRYING: Final = (AUTO_RESTART, *MOVING_STATES)
+TRANSIENT_STATES: Final = (AUTO_RESTART, *MOVING_STATES)
 
 
 class Outlook(Enum):
@@ -49,23 +49,23 @@ class CheckResult:
 
     outlook: Outlook
     text: str
-    is_circle: bool = False
+    is_cycle: bool = False
     """Whether the units wait for each other."""
     stalled: UnitName = NO_UNIT
     """What is waited for that runs everywhere, has ended on all nodes, and starts only on a further word."""
 
-    def behind(self, text: str) -> "CheckResult":
+    def for_dependent(self, text: str) -> "CheckResult":
         """Return the verdict on a unit that cannot start without the one of this verdict."""
         return CheckResult(Outlook.WAITING, f"{text}: {self.text}", stalled=self.stalled)
 
 
 def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
     """Return a clause to follow the node's name; empty when nothing is known to be amiss there."""
-    then = "may be started" if row.is_left_alone else "starts"
-    return _doubt(state, node, then) or _news(state, row, node)
+    action = "may be started" if row.is_left_alone else "starts"
+    return _node_delay(state, node, action) or _last_alarm(state, row, node)
 
 
-def _doubt(state: ClusterState, node: NodeName, then: str) -> str:
+def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
     """Say why nothing is known of a node that holds grants, and what its unit does elsewhere after that.
 
     Empty when its agent is there.
@@ -73,10 +73,10 @@ def _doubt(state: ClusterState, node: NodeName, then: str) -> str:
     row = state.nodes[node]
     match row.state:
         case NodeState.LOST:
-            told = [alarm.text for index, alarm in state.alarms
+            texts = [alarm.text for index, alarm in state.alarms
                     if alarm.node == node and alarm.unit == NO_UNIT and index > row.since]  # fmt: skip
-            trouble = f": {told[-1]}" if told else ""
-            return f"which is lost; it {then} elsewhere once that is proved to be off{trouble}"
+            trouble = f": {texts[-1]}" if texts else ""
+            return f"which is lost; it {action} elsewhere once that is proved to be off{trouble}"
         case NodeState.UNMANAGED:
             return "whose agent was stopped; nobody takes its units over"
         case NodeState.LEAVING:
@@ -85,13 +85,13 @@ def _doubt(state: ClusterState, node: NodeName, then: str) -> str:
             return ""
 
 
-def _news(state: ClusterState, row: Row, node: NodeName) -> str:
+def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
     """Return the last alarm about a unit since a node has its grant, as that it does not end there."""
     grant = row.grant_on(node)
     since = grant.epoch if grant is not None else state.applied
-    told = [alarm.text for index, alarm in state.alarms
+    texts = [alarm.text for index, alarm in state.alarms
             if (alarm.node, alarm.unit) == (node, row.unit) and index > since]  # fmt: skip
-    return f"which has told: {told[-1]}" if told else ""
+    return f"which has told: {texts[-1]}" if texts else ""
 
 
 class StartCheck:
@@ -103,7 +103,7 @@ class StartCheck:
         self._barriers = barriers
         self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
-        self._missed: dict[UnitName, UnitName] = {}
+        self._last_missing: dict[UnitName, UnitName] = {}
         """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
         self._failed: dict[UnitName, tuple[int, Usec]] = {}
         """Of what runs everywhere and has failed: after which word, and since when that is known here."""
@@ -126,24 +126,24 @@ class StartCheck:
             return False
         if self._view.row(unit).lacks and not self._view.is_without_hold(unit):
             return False
-        if not is_running and (self._awaits_company(unit) or self.has_conflict(unit)):
+        if not is_running and (self._awaits_stop_cause(unit) or self.has_conflict(unit)):
             return False
 
         def serves(name: UnitName) -> bool:
             return self._serves(name, spec, is_sure=not is_running)
 
-        needed, missed = spec.needed, self._missed.pop(unit, NO_UNIT)
+        needed, missed = spec.needed, self._last_missing.pop(unit, NO_UNIT)
         for name in (missed, *needed) if missed in needed else needed:
-            if not serves(name) and not self._is_over(name, spec):
-                self._missed[unit] = name
+            if not serves(name) and not self._has_completed(name, spec):
+                self._last_missing[unit] = name
                 return False
         if spec.requires_any and not any(map(serves, spec.requires_any)):
             return False
-        return not self.pending(unit) and (is_running or leaving(self._view, unit) is None)
+        return not self.pending(unit) and (is_running or pending_stop(self._view, unit) is None)
 
     def _serves(self, name: UnitName, spec: UnitSpec | None, *, is_sure: bool) -> bool:
-        is_going = self._barriers.is_raised(name) or self._barriers.is_served(name)
-        return not is_going and self._readiness.serves(name, spec, is_sure=is_sure)
+        has_barrier = self._barriers.is_raised(name) or self._barriers.is_served(name)
+        return not has_barrier and self._readiness.serves(name, spec, is_sure=is_sure)
 
     def lacks_requirement(self, unit: UnitName) -> bool:
         """Whether something that a unit requires is down, or on its way there."""
@@ -172,7 +172,7 @@ class StartCheck:
         is_open = bool(self._view.open_gates.get(unit))
         return not is_open or not self._serves(provider, self._view.spec(unit), is_sure=True)
 
-    def _is_over(self, name: UnitName, spec: UnitSpec) -> bool:
+    def _has_completed(self, name: UnitName, spec: UnitSpec) -> bool:
         """Whether a provider has done its work for a unit that needs that, and not that it is active."""
         row = self._view.row(name)
         if not row.is_done or name in spec.binds_to or name in spec.requisite:
@@ -202,8 +202,8 @@ class StartCheck:
         states = self._readiness.pending_states(unit)
         if states == {AUTO_RESTART}:
             return False  # its start has failed, and may do so for ever
-        is_at_work = not states.isdisjoint(MOVING_STATES)
-        return (is_at_work and (row.is_per_node or row.is_frozen)) or self._is_growing(unit)
+        is_changing = not states.isdisjoint(MOVING_STATES)
+        return (is_changing and (row.is_per_node or row.is_frozen)) or self._expects_instance(unit)
 
     def has_propagated_stop(self, unit: UnitName) -> bool:
         """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
@@ -213,24 +213,26 @@ class StartCheck:
         """Whether a unit that is down will not be started as things are."""
         return self.has_propagated_stop(unit) or not self.may_start(unit)
 
-    def _awaits_company(self, unit: UnitName) -> bool:
+    def _awaits_stop_cause(self, unit: UnitName) -> bool:
         """Whether a unit has just gone down with another one that is about to come back.
 
         The log may be about to say that this one stays down.
         """
         cause, edges = self._barriers.stopped_by.get(unit), self._view.state.edges
-        if cause is not None and any(map(self._is_unheard, self._view.row(unit).stopped_with)):
+        if cause is not None and any(map(self._is_stop_unlogged, self._view.row(unit).stopped_with)):
             return True
         if cause is None or unit not in edges.stopped_with.get(cause, {}):
             return False
-        if unit in ground(self._view, cause):
+        if unit in all_dependencies(self._view, cause):
             return False
         row = self._view.row(cause)
-        is_restarted = row.is_per_node and not self._readiness.pending_states(cause).isdisjoint(TRYING)
+        is_restarted = row.is_per_node and not self._readiness.pending_states(cause).isdisjoint(
+            TRANSIENT_STATES
+        )
         is_away = is_restarted and not self._readiness.is_up(cause)
-        return self._is_unheard(cause) or is_away or self.may_come_up(cause)
+        return self._is_stop_unlogged(cause) or is_away or self.may_come_up(cause)
 
-    def _is_unheard(self, unit: UnitName) -> bool:
+    def _is_stop_unlogged(self, unit: UnitName) -> bool:
         """Whether what runs everywhere has gone down, and the log has yet to hear of it."""
         row = self._view.row(unit)
         return row.is_seen_up and not self._view.is_exclusive(unit) and not self._readiness.is_up(unit)
@@ -241,52 +243,56 @@ class StartCheck:
 
     def may_come_up(self, unit: UnitName) -> bool:
         """Whether a unit is not up, and may come up without a further word."""
-        return not self._readiness.is_up(unit) and self._is_growing(unit)
+        return not self._readiness.is_up(unit) and self._expects_instance(unit)
 
-    def _is_growing(self, unit: UnitName) -> bool:
+    def _expects_instance(self, unit: UnitName) -> bool:
         """Whether an instance that is not up may come up without a further word."""
         row, holders = self._view.row(unit), self._readiness.holders(unit)
         if not row.is_due or self.has_propagated_stop(unit) or self._is_unsatisfiable(unit):
             return False
-        return self._has_more(row, holders)
+        return self._may_add_instance(row, holders)
 
-    def _has_more(self, row: Row, holders: tuple[NodeName, ...]) -> bool:
+    def _may_add_instance(self, row: Row, holders: tuple[NodeName, ...]) -> bool:
         """Whether an instance may come up beside those that are, if nothing holds the unit back."""
         if row.spec is None:
             return False
         if row.spec.instances is None:
-            return self.eligibility.may_come(row, row.spec, holders)
+            return self.eligibility.may_start_elsewhere(row, row.spec, holders)
         if len(row.grants) > len(holders):
             return True
         return len(row.counted) < row.spec.instances and not all(
             self.eligibility.refusals(row.unit).values()
         )
 
-    def _is_unsatisfiable(self, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
+    def _is_unsatisfiable(self, unit: UnitName, visited: tuple[UnitName, ...] = ()) -> bool:
         """Whether something that the unit requires will not come up: nobody waits for it then."""
         spec = self._view.spec(unit)
         if spec is None:
             return False
 
-        def will_not_come(name: UnitName) -> bool:
+        def is_unavailable(name: UnitName) -> bool:
             holders = self._readiness.holders(name)
-            if name in seen or (holders and (not spec.share_of(name) or self._readiness.serves(name, spec))):
+            if name in visited or (
+                holders and (not spec.share_of(name) or self._readiness.serves(name, spec))
+            ):
                 return False
-            has_place = self._has_more(self._view.row(name), holders) if holders else self._has_place(name)
+            has_node = (
+                self._may_add_instance(self._view.row(name), holders) if holders else self._has_node(name)
+            )
             is_stuck = (
                 self.has_propagated_stop(name)
-                or not has_place
+                or not has_node
                 or bool(stands_in_the_way(self._view.state, name))
             )
-            return is_stuck or self._is_unsatisfiable(name, (*seen, unit))
+            return is_stuck or self._is_unsatisfiable(name, (*visited, unit))
 
-        if any(will_not_come(name) for name in spec.needed if not self._is_over(name, spec)):
+        if any(is_unavailable(name) for name in spec.needed if not self._has_completed(name, spec)):
             return True
-        if self._lacks(spec) is not None or self._is_alone(unit, spec):
+        if self._missing_requisite(spec) is not None or self._lacks_local_provider(unit, spec):
             return True
-        return bool(spec.requires_any) and all(map(will_not_come, spec.requires_any))
+        return bool(spec.requires_any) and all(map(is_unavailable, spec.requires_any))
 
-    def _is_alone(self, unit: UnitName, spec: UnitSpec) -> bool:
+    def _lacks_local_provider(self, unit: UnitName, spec: UnitSpec) -> bool:
         """Whether a unit that nobody moves, or can, is where what it needs is not, and will not be."""
         row = self._view.row(unit)
         is_placed = bool(spec.colocate_with and row.grants)
@@ -294,18 +300,18 @@ class StartCheck:
             return False
         return any(
             not self._readiness.serves(name, spec)
-            and not self._is_over(name, spec)
-            and not self._has_more(self._view.row(name), self._readiness.holders(name))
+            and not self._has_completed(name, spec)
+            and not self._may_add_instance(self._view.row(name), self._readiness.holders(name))
             for name in spec.needed
         )
 
-    def _has_place(self, unit: UnitName) -> bool:
+    def _has_node(self, unit: UnitName) -> bool:
         """Whether some node runs, starts or might be given the unit."""
         row = self._view.row(unit)
         if row.spec is None:
             return True
         if not row.spec.is_exclusive:
-            return self.eligibility.may_come(row, row.spec)
+            return self.eligibility.may_start_elsewhere(row, row.spec)
         return bool(row.grants) or not all(self.eligibility.refusals(unit).values())
 
     # What becomes of it?
@@ -318,9 +324,9 @@ class StartCheck:
         if holders:
             return CheckResult(Outlook.UP, f"{unit} runs on {', '.join(holders)}")
         if unit in path:
-            circle = " -> ".join([*path[path.index(unit) :], unit])
+            cycle = " -> ".join([*path[path.index(unit) :], unit])
             return CheckResult(
-                Outlook.UNSATISFIABLE, f"the units wait for each other: {circle}", is_circle=True
+                Outlook.UNSATISFIABLE, f"the units wait for each other: {cycle}", is_cycle=True
             )
         if not self._view.state.cluster_id:
             return CheckResult(Outlook.WAITING, "waiting for the cluster's log")
@@ -328,11 +334,11 @@ class StartCheck:
         is_overruled = row.desired is Desired.STOPPED and row.revision == overruled and not row.lacks
         if obstacle and not is_overruled:
             return CheckResult(Outlook.UNSATISFIABLE, obstacle)
-        way = (*path, unit)
+        subpath = (*path, unit)
         return (
             self._precondition(unit)
-            or self._providers(unit, way)
-            or self._company(unit, way)
+            or self._providers(unit, subpath)
+            or self._colocation(unit, subpath)
             or self._placement(unit)
         )
 
@@ -342,27 +348,28 @@ class StartCheck:
 
     def _precondition(self, unit: UnitName) -> CheckResult | None:
         """Say what others have to do before a unit can start, though it does not start them."""
-        spec, with_it = self._view.spec(unit), self._view.stopped_with(unit)
-        lacking = self._lacks(spec) if spec is not None else None
+        spec, cause = self._view.spec(unit), self._view.stopped_with(unit)
+        lacking = self._missing_requisite(spec) if spec is not None else None
         if lacking is not None:
             return CheckResult(
                 Outlook.UNSATISFIABLE, f"{unit} needs {lacking} to run already (Requisite=), and it does not"
             )
-        if with_it is not None:
+        if cause is not None:
             return CheckResult(
-                Outlook.UNSATISFIABLE, f"{unit} went down with {with_it}, and comes back with it"
+                Outlook.UNSATISFIABLE, f"{unit} went down with {cause}, and comes back with it"
             )
         conflicting = conflicting_unit(self._view, self._readiness, unit)
         if conflicting is not None:
             return CheckResult(
-                Outlook.WAITING, f"{unit} conflicts with {conflicting}, {left_of(self._view, conflicting)}"
+                Outlook.WAITING,
+                f"{unit} conflicts with {conflicting}, {why_not_down(self._view, conflicting)}",
             )
         starting = start_lock_holder(self._view.state.rows, self._view.state.edges, unit)
         if starting is not None:
             return CheckResult(Outlook.WAITING, f"{unit} waits until {starting} has started (Serialize=)")
         return None
 
-    def _lacks(self, spec: UnitSpec) -> UnitName | None:
+    def _missing_requisite(self, spec: UnitSpec) -> UnitName | None:
         """Name a unit that would have to run already, and does not."""
         return next(
             (name for name in spec.requisite
@@ -373,40 +380,42 @@ class StartCheck:
         spec = self._view.spec(unit)
         waiting: CheckResult | None = None
         for name in spec.needed if spec is not None else ():
-            if spec is not None and self._is_over(name, spec):
+            if spec is not None and self._has_completed(name, spec):
                 continue
-            below = self._lasting(name, path)
-            if below.outlook is Outlook.UNSATISFIABLE:
+            result = self._evaluate_provider(name, path)
+            if result.outlook is Outlook.UNSATISFIABLE:
                 return CheckResult(
-                    Outlook.UNSATISFIABLE, f"{unit} requires {name}: {below.text}", below.is_circle
+                    Outlook.UNSATISFIABLE, f"{unit} requires {name}: {result.text}", result.is_cycle
                 )
-            is_served = below.outlook is Outlook.UP and self._readiness.serves(name, spec)
+            is_served = result.outlook is Outlook.UP and self._readiness.serves(name, spec)
             if waiting is None and not is_served:
                 wanted = (spec.share_of(name) if spec is not None else None) or name
-                beside = self._readiness.colocated_nodes(name, spec)
-                where = f" on {' or '.join(beside)}" if beside else ""
-                waiting = below.behind(f"{unit} waits for {wanted}{where}")
+                colocated = self._readiness.colocated_nodes(name, spec)
+                where = f" on {' or '.join(colocated)}" if colocated else ""
+                waiting = result.for_dependent(f"{unit} waits for {wanted}{where}")
         waiting = waiting or self._any_provider(unit, path)
         if waiting is not None:
             return waiting
-        if (going := leaving(self._view, unit)) is not None:
-            return CheckResult(Outlook.WAITING, f"{unit} waits until {going} has stopped (After=, Before=)")
+        if (stopping := pending_stop(self._view, unit)) is not None:
+            return CheckResult(
+                Outlook.WAITING, f"{unit} waits until {stopping} has stopped (After=, Before=)"
+            )
         pending = self.pending(unit)
         if pending is not None:
-            below = self.evaluate(pending, path)
-            if below.is_circle:
-                return below
-            return CheckResult(Outlook.WAITING, f"{unit} comes after {pending}: {below.text}")
+            result = self.evaluate(pending, path)
+            if result.is_cycle:
+                return result
+            return CheckResult(Outlook.WAITING, f"{unit} comes after {pending}: {result.text}")
         return None
 
-    def _lasting(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult:
+    def _evaluate_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult:
         """Say what becomes of a provider for a unit to which what it has done so far is of no use."""
-        below = self.evaluate(unit, path)
-        is_spent = below.outlook is Outlook.WAITING and self._view.row(unit).is_done
+        result = self.evaluate(unit, path)
+        has_finished = result.outlook is Outlook.WAITING and self._view.row(unit).is_done
         return (
-            CheckResult(Outlook.UNSATISFIABLE, below.text)
-            if is_spent and not self.may_come_up(unit)
-            else below
+            CheckResult(Outlook.UNSATISFIABLE, result.text)
+            if has_finished and not self.may_come_up(unit)
+            else result
         )
 
     def _any_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
@@ -415,26 +424,26 @@ class StartCheck:
         names = spec.requires_any if spec is not None else ()
         if not names or any(self._readiness.serves(name, spec) for name in names):
             return None
-        below = [self._lasting(name, path) for name in names]
-        left = [one for one in below if one.outlook is not Outlook.UNSATISFIABLE]
-        if not left:
-            reasons = "; ".join(one.text for one in below)
+        results = [self._evaluate_provider(name, path) for name in names]
+        possible = [result for result in results if result.outlook is not Outlook.UNSATISFIABLE]
+        if not possible:
+            reasons = "; ".join(result.text for result in results)
             return CheckResult(
                 Outlook.UNSATISFIABLE, f"{unit} requires one of {', '.join(names)}: {reasons}"
             )
-        hopeful = next((one for one in left if not one.stalled), left[0])
-        return hopeful.behind(f"{unit} waits for one of {', '.join(names)}")
+        best = next((result for result in possible if not result.stalled), possible[0])
+        return best.for_dependent(f"{unit} waits for one of {', '.join(names)}")
 
-    def _company(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
+    def _colocation(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
         """Say whom a unit that has no place yet waits for to have one."""
         row = self._view.row(unit)
         for name in row.spec.colocate_with if row.spec is not None and not row.grants else ():
             partner = self._view.row(name)
             if name in path or not partner.is_wanted or self._readiness.is_up(name):
                 continue
-            below = self.evaluate(name, path)
-            if below.outlook is Outlook.WAITING:
-                return CheckResult(Outlook.WAITING, f"{unit} goes where {name} goes: {below.text}")
+            result = self.evaluate(name, path)
+            if result.outlook is Outlook.WAITING:
+                return CheckResult(Outlook.WAITING, f"{unit} goes where {name} goes: {result.text}")
         return None
 
     def _placement(self, unit: UnitName) -> CheckResult:
@@ -446,7 +455,7 @@ class StartCheck:
         if nodes:
             return CheckResult(Outlook.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:
-            return self._unasked(row)
+            return self._unrequested(row)
         if row.spec is not None and row.is_per_node:
             return self._per_node(row, row.spec)
         refusals, home = self.eligibility.refusals(unit), awaited(self._view.state, row)
@@ -458,7 +467,7 @@ class StartCheck:
             return CheckResult(Outlook.UNSATISFIABLE, f"no node may run {unit} ({reasons})")
         return CheckResult(Outlook.WAITING, f"{unit} is being placed")
 
-    def _unasked(self, row: Row) -> CheckResult:
+    def _unrequested(self, row: Row) -> CheckResult:
         """Say what becomes of a unit without a wish; an instance may have run, and a gate have found it."""
         unit = row.unit
         if self._view.is_exclusive(unit) or row.is_seen_alive or self._readiness.pending_states(unit):
@@ -472,7 +481,7 @@ class StartCheck:
         known = self._failed.pop(unit, None)
         if not self.eligibility.may_run_on(row.reports, spec):
             return CheckResult(Outlook.WAITING, f"{unit} may run on none of the nodes that are here")
-        if self.eligibility.may_come(row, spec):
+        if self.eligibility.may_start_elsewhere(row, spec):
             return CheckResult(Outlook.WAITING, f"{unit} is starting")
         if not failed:
             text = f"{unit} is {'done' if row.is_done else 'down'}; start it with: systemctl start {unit}"
@@ -506,5 +515,7 @@ class StartCheck:
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
         if self._barriers.mirror_stops.expects_updates(late, since):
             return True
-        ending = self._view.stopping_units  # an earlier agent may have begun this
-        return bool(ending) and any(mirror_of(name) in ending or bound_of(name) in ending for name in needed)
+        stopping = self._view.stopping_units  # an earlier agent may have begun this
+        return bool(stopping) and any(
+            mirror_of(name) in stopping or bound_of(name) in stopping for name in needed
+        )

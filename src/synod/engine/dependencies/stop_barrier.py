@@ -19,13 +19,13 @@ from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.engine.context.view import EPOCH_NONE, NodeView
 from synod.engine.dependencies.graph import (
-    earlier,
-    falling,
-    followers,
-    hosts,
-    is_carried,
-    is_on_its_way_down,
-    may_have,
+    deferred_stops,
+    has_alternative,
+    is_about_to_stop,
+    may_run_instance,
+    ordered_after,
+    propagated_stops,
+    reachable_hosts,
 )
 from synod.engine.dependencies.mirror_stops import MirrorStops
 from synod.engine.dependencies.readiness import Readiness
@@ -43,19 +43,19 @@ EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
 
 
 NOW: Final = Usec(0)
-NOBODY: Final = -1
+NO_CLIENT: Final = -1
 """In the place of a client: a unit without a hold, whose barrier nobody asks for."""
 
 
 @dataclass(slots=True)
-class _Own:
+class _RaisedBarrier:
     """A barrier of a provider on this node."""
 
     barrier: int
     unit: UnitName
     client: int
     begun: Usec
-    followers: list[UnitName]
+    ordered_after: list[UnitName]
     is_restart: bool = False
     done: dict[NodeName, None] = field(default_factory=dict)
     missing: list[NodeName] = field(default_factory=list)
@@ -64,7 +64,7 @@ class _Own:
 
 
 @dataclass(slots=True)
-class _Served:
+class _ServedBarrier:
     """A peer's barrier that this node works on."""
 
     peer: NodeName
@@ -73,7 +73,7 @@ class _Served:
     barrier: int
     unit: UnitName
     begun: Usec
-    followers: list[UnitName]
+    ordered_after: list[UnitName]
     is_restart: bool = False
     jobs: dict[int, None] = field(default_factory=dict)
 
@@ -86,8 +86,8 @@ class StopBarriers:
         self._readiness = readiness
         self._log_core = log_core
         self._count = 0
-        self._own: dict[UnitName, _Own] = {}
-        self._served: dict[tuple[NodeName, UnitName], _Served] = {}
+        self._raised: dict[UnitName, _RaisedBarrier] = {}
+        self._served: dict[tuple[NodeName, UnitName], _ServedBarrier] = {}
         self._stopped_by: Final[dict[UnitName, UnitName]] = {}
         self.stopped_by: Final[Mapping[UnitName, UnitName]] = self._stopped_by
         """Units that went or go down, and because of whom; they come back with it (safety rule 6.4)."""
@@ -98,26 +98,28 @@ class StopBarriers:
     @property
     def deadline(self) -> Usec | None:
         """When the next repetition is due."""
-        if not self._own:
+        if not self._raised:
             return None
-        return min((own.repeat_at for own in self._own.values() if not own.is_answered), default=None)
+        return min(
+            (raised.repeat_at for raised in self._raised.values() if not raised.is_answered), default=None
+        )
 
     @property
     def providers(self) -> frozenset[UnitName]:
         """The providers whose barriers are raised or served here."""
-        return frozenset([*self._own, *(served.unit for served in self._served.values())])
+        return frozenset([*self._raised, *(served.unit for served in self._served.values())])
 
     def is_raised(self, unit: UnitName) -> bool:
         """Whether a provider on this node is about to go down."""
-        return unit in self._own
+        return unit in self._raised
 
     def is_awaited(self, unit: UnitName) -> bool:
         """Whether a unit's barrier is raised, and something has yet to go down for it."""
-        return unit in self._own and not self._own[unit].is_answered
+        return unit in self._raised and not self._raised[unit].is_answered
 
     def is_for_a_restart(self, unit: UnitName) -> bool:
         """Whether a unit's barrier is raised, and not for a stop."""
-        return unit in self._own and self._own[unit].is_restart
+        return unit in self._raised and self._raised[unit].is_restart
 
     def is_served(self, unit: UnitName) -> bool:
         """Whether this node is stopping what depends on a provider."""
@@ -139,18 +141,18 @@ class StopBarriers:
         What the node knows of the hold is not older than the question (requests.HoldRequest): that it is up
         means, from now on, that it is up again.
         """
-        known = self._own.get(unit)
+        known = self._raised.get(unit)
         if known is not None:
             known.client, known.is_answered, known.is_restart = client, False, is_restart
         else:
             self._count += 1
-            later = followers(self._view, unit)
-            self._own[unit] = _Own(self._count, unit, client, self._view.now, later, is_restart)
+            later = ordered_after(self._view, unit)
+            self._raised[unit] = _RaisedBarrier(self._count, unit, client, self._view.now, later, is_restart)
         grant = self._view.grant(unit)
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if self._readiness.exported(unit):
             self._readiness.publish(unit, epoch, is_up=False, is_stopping=True)
-        self._call(self._own[unit])
+        self._send_requests(self._raised[unit])
 
     def is_clear(self, unit: UnitName) -> bool:
         """Whether a unit may get a stop job: its hold will ask, or its dependents are down already.
@@ -161,60 +163,62 @@ class StopBarriers:
         is_forgotten = self._view.are_units_read and unit not in self._view.specs
         if self._view.observed(hold_of(unit)).is_up and not is_forgotten:
             return True
-        if unit not in self._own:
-            self.raise_(unit, NOBODY)
-        return unit not in self._own or self._own[unit].is_answered
+        if unit not in self._raised:
+            self.raise_(unit, NO_CLIENT)
+        return unit not in self._raised or self._raised[unit].is_answered
 
-    def _call(self, own: _Own) -> None:
-        own.repeat_at = Usec(self._view.now + REPEAT_USEC)
-        missing = self._missing(own)
+    def _send_requests(self, raised: _RaisedBarrier) -> None:
+        raised.repeat_at = Usec(self._view.now + REPEAT_USEC)
+        missing = self._missing(raised)
         for peer in missing:
             if peer == self._view.me:
-                self.serve(peer, _call_of(own))
+                self.serve(peer, _message_of(raised))
             else:
-                self._view.outbox.send(peer, _call_of(own))
-        is_waited_for = not own.is_answered and bool(missing) and own.client != NOBODY
+                self._view.outbox.send(peer, _message_of(raised))
+        is_waited_for = not raised.is_answered and bool(missing) and raised.client != NO_CLIENT
         if is_waited_for and all(map(self._view.is_reachable, missing)):
-            self._view.outbox.put(Extend(client=own.client, span=EXTENSION_USEC))
-        return self._progress(own)
+            self._view.outbox.put(Extend(client=raised.client, span=EXTENSION_USEC))
+        return self._progress(raised)
 
-    def _missing(self, own: _Own) -> list[NodeName]:
-        missing = [node for node in self._audience(own) if node not in own.done]
-        if self._view.must_stop_for_lease(own.unit):
+    def _missing(self, raised: _RaisedBarrier) -> list[NodeName]:
+        missing = [node for node in self._nodes_to_ask(raised) if node not in raised.done]
+        if self._view.must_stop_for_lease(raised.unit):
             # The lease is running out: who cannot be reached cannot be waited for (safety rule 3.2).
             return list(filter(self._view.is_reachable, missing))
         return missing
 
-    def _audience(self, own: _Own) -> list[NodeName]:
+    def _nodes_to_ask(self, raised: _RaisedBarrier) -> list[NodeName]:
         """List the nodes that may run something which depends on the unit.
 
         The log may be ahead of what this node has heard of it: who has such a unit is asked as well.
         """
         state, nodes = self._view.state, dict[NodeName, None]()
-        restarted = earlier(self._view, own.unit) if own.is_restart else ()
-        for name in (*self._dependents(own.unit), *restarted):
+        restarted = deferred_stops(self._view, raised.unit) if raised.is_restart else ()
+        for name in (*self._dependents(raised.unit), *restarted):
             row = state.rows.get(name)
             if row is None:
                 continue
             nodes |= dict.fromkeys(grant.node for grant in row.grants.values()) | dict.fromkeys(row.found)
             nodes |= dict.fromkeys(self._readiness.claimants(name))
-            nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(own, node))
+            nodes |= dict.fromkeys(node for node in row.reports if self._may_be_ahead(raised, node))
             if row.is_per_node:
-                nodes |= dict.fromkeys(node for node in row.reports if may_have(row, state.nodes[node]))
+                nodes |= dict.fromkeys(
+                    node for node in row.reports if may_run_instance(row, state.nodes[node])
+                )
         if not self._view.must_stop_for_lease(
-            own.unit
+            raised.unit
         ):  # what is left of the lease is not spent on mere order
-            nodes |= dict.fromkeys(hosts(self._view, self._readiness, own.followers))
+            nodes |= dict.fromkeys(reachable_hosts(self._view, self._readiness, raised.ordered_after))
         nodes |= {self._view.me: None}
         return [node for node in nodes if node in state.nodes]
 
-    def _may_be_ahead(self, own: _Own, node: NodeName) -> bool:
+    def _may_be_ahead(self, raised: _RaisedBarrier, node: NodeName) -> bool:
         """Whether a node may have been given something since this one last heard of the log.
 
         Who can be reached says so at once. Who cannot is waited for until the log has spoken since: a node
         that is cut off from it notices within the longest time between elections.
         """
-        if self._view.now < own.begun + self._log_core.timing.election_max:
+        if self._view.now < raised.begun + self._log_core.timing.election_max:
             return node in self._view.connected or self._is_online(node)
         return node not in self._view.connected and self._is_online(node) and not self._log_core.quorate
 
@@ -223,72 +227,72 @@ class StopBarriers:
 
     def _dependents(self, unit: UnitName) -> list[UnitName]:
         """List what has to be down before the unit: what goes with it, or comes after it and stops too."""
-        fallen = falling(self._view, unit)
+        propagated = propagated_stops(self._view, unit)
         later = [
             name
             for name in self._view.state.edges.before.get(unit, {})
-            if name not in fallen
+            if name not in propagated
             and (self._view.row(name).desired is Desired.STOPPED or self._is_restarted_by(unit, name))
         ]
-        return [*fallen, *later]
+        return [*propagated, *later]
 
     def _is_restarted_by(self, unit: UnitName, name: UnitName) -> bool:
         """Whether one unit restarts because of another one, as the node of either knows."""
-        is_head = self.is_for_a_restart(name) and unit in earlier(self._view, name)
-        return is_head or (unit, name) in self._restarts.values()
+        is_cause = self.is_for_a_restart(name) and unit in deferred_stops(self._view, name)
+        return is_cause or (unit, name) in self._restarts.values()
 
     def resend_to(self, peer: NodeName) -> None:
         """Ask a peer again that can answer from now on."""
-        for own in self._own.values():
-            if not own.is_answered and peer in self._missing(own):
-                self._view.outbox.send(peer, _call_of(own))
+        for raised in self._raised.values():
+            if not raised.is_answered and peer in self._missing(raised):
+                self._view.outbox.send(peer, _message_of(raised))
 
     def receive_done(self, peer: NodeName, message: BarrierDone) -> None:
         """Take a dependents' side's answer."""
-        own = self._own.get(message.unit)
-        if own is not None and own.barrier == message.barrier:
-            own.done[peer] = None
-            self._progress(own)
+        raised = self._raised.get(message.unit)
+        if raised is not None and raised.barrier == message.barrier:
+            raised.done[peer] = None
+            self._progress(raised)
 
-    def _progress(self, own: _Own) -> None:
+    def _progress(self, raised: _RaisedBarrier) -> None:
         # Whether other instances carry the dependents is decided where those run: there the barriers of two
         # instances that stop at once come one after the other.
-        own.missing = [] if own.is_answered else self._missing(own)
-        if own.is_answered or own.missing:
+        raised.missing = [] if raised.is_answered else self._missing(raised)
+        if raised.is_answered or raised.missing:
             return
-        if self._left(own.unit):
+        if self._remaining(raised.unit):
             # What carried them is gone since this node answered, and mirrors rest while a barrier is raised.
-            own.done.pop(self._view.me, None)
-            self._call(own)
+            raised.done.pop(self._view.me, None)
+            self._send_requests(raised)
         else:
-            own.is_answered = True
-            if own.client == NOBODY:
-                self._view.outbox.enqueue([own.unit])
+            raised.is_answered = True
+            if raised.client == NO_CLIENT:
+                self._view.outbox.enqueue([raised.unit])
                 self.advance_served()
             else:
-                self._view.outbox.put(Reply(client=own.client, status=ExitStatus.SUCCESS))
+                self._view.outbox.put(Reply(client=raised.client, status=ExitStatus.SUCCESS))
 
     def abandon(self, client: int) -> UnitName | None:
         """Name the unit whose hold hung up before its barrier was done, and let it go."""
-        for unit, own in self._own.items():
-            if own.client == client and not own.is_answered:
-                own.is_answered = True
+        for unit, raised in self._raised.items():
+            if raised.client == client and not raised.is_answered:
+                raised.is_answered = True
                 self._view.outbox.enqueue([unit])
                 return unit
         return None
 
     def lower(self, unit: UnitName) -> None:
         """End the barrier of a unit: it is down, or it came up again."""
-        own = self._own.get(unit)
-        if own is not None and own.is_answered:
-            del self._own[unit]
+        raised = self._raised.get(unit)
+        if raised is not None and raised.is_answered:
+            del self._raised[unit]
             self._view.outbox.enqueue([unit])
 
     def tick(self) -> None:
         """Repeat what is unanswered: messages are lost with streams."""
-        for own in list(self._own.values()):
-            if not own.is_answered and own.repeat_at <= self._view.now:
-                self._call(own)
+        for raised in list(self._raised.values()):
+            if not raised.is_answered and raised.repeat_at <= self._view.now:
+                self._send_requests(raised)
 
     # The dependents' side
 
@@ -299,29 +303,29 @@ class StopBarriers:
         if known is not None and known.barrier == message.barrier:
             return self._serve_further(known)  # what ran on after a stop job may be due for the next one
         self._readiness.retract(peer, message.unit)
-        view, later = self._view, followers(self._view, message.unit)
-        served = self._served[key] = _Served(
+        view, later = self._view, ordered_after(self._view, message.unit)
+        served = self._served[key] = _ServedBarrier(
             peer, self._boot(peer), message.barrier, message.unit, view.now, later, message.is_restart
         )
-        fallen, is_back_soon = falling(view, message.unit), view.row(message.unit).is_wanted
-        is_spared = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
-            message.unit, fallen
+        propagated, is_back_soon = propagated_stops(view, message.unit), view.row(message.unit).is_wanted
+        keeps_targets = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
+            message.unit, propagated
         )
         # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
         for target in map(
-            view.observed, () if is_spared else (bound_of(message.unit), mirror_of(message.unit))
+            view.observed, () if keeps_targets else (bound_of(message.unit), mirror_of(message.unit))
         ):
             # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[self.mirror_stops.stop(message.unit, target.unit, self._stop_done)] = None
-        for name in fallen:
-            if self.mirror_stops.is_shut_out(name):
+        for name in propagated:
+            if self.mirror_stops.is_surely_down(name):
                 continue
-            if self._is_leading(name, message.unit) or self._is_carried(name, message.unit):
+            if self._is_stopping_first(name, message.unit) or self._has_alternative(name, message.unit):
                 continue
-            is_seen = not view.observed(name).is_gone or view.jobs.is_being_started(name)
-            note = self.note_stopped_by if is_seen else self.mirror_stops.note_unseen
+            is_observed = not view.observed(name).is_gone or view.jobs.is_being_started(name)
+            note = self.note_stopped_by if is_observed else self.mirror_stops.note_unobserved
             note(name, message.unit)
             if self._may_stop(name):
                 served.jobs[view.jobs.stop(name, self._stop_done)] = None
@@ -340,18 +344,18 @@ class StopBarriers:
         for served in list(self._served.values()):
             self._serve_further(served)
 
-    def _serve_further(self, served: _Served) -> None:
+    def _serve_further(self, served: _ServedBarrier) -> None:
         view = self._view
         if served.jobs or self._served.get((served.peer, served.unit)) is not served:
             return  # the end of one barrier may have ended the next of a caller's list
-        left = self._left(served.unit)
-        if left:
-            self._stop_again(served, left)
+        remaining = self._remaining(served.unit)
+        if remaining:
+            self._stop_again(served, remaining)
             return
-        if self._awaits_followers(served):
+        if self._awaits_ordered_stops(served):
             return
         if served.is_restart and not self._readiness.is_confirmed(served.unit):
-            self._restart_earlier(served.unit)
+            self._restart_deferred(served.unit)
         del self._served[(served.peer, served.unit)]
         view.outbox.enqueue([served.unit, *self._dependents(served.unit)])
         if served.peer == view.me:
@@ -359,17 +363,19 @@ class StopBarriers:
         else:
             view.outbox.send(served.peer, BarrierDone(barrier=served.barrier, unit=served.unit))
 
-    def _awaits_followers(self, served: _Served) -> bool:
-        going = (name for name in served.followers if is_on_its_way_down(self._view, name, served.begun))
-        return any(not self._is_carried(name, served.unit) for name in going)
+    def _awaits_ordered_stops(self, served: _ServedBarrier) -> bool:
+        stopping = (
+            name for name in served.ordered_after if is_about_to_stop(self._view, name, served.begun)
+        )
+        return any(not self._has_alternative(name, served.unit) for name in stopping)
 
-    def _is_carried(self, unit: UnitName, provider: UnitName) -> bool:
-        return is_carried(self._view, self._readiness, unit, provider)
+    def _has_alternative(self, unit: UnitName, provider: UnitName) -> bool:
+        return has_alternative(self._view, self._readiness, unit, provider)
 
-    def _left(self, provider: UnitName) -> list[UnitName]:
+    def _remaining(self, provider: UnitName) -> list[UnitName]:
         """List what has yet to go down here before a provider may."""
-        there = (name for name in self._dependents(provider) if self._is_in_the_way(provider, name))
-        return [name for name in there if not self._is_carried(name, provider)]
+        blocking = (name for name in self._dependents(provider) if self._is_in_the_way(provider, name))
+        return [name for name in blocking if not self._has_alternative(name, provider)]
 
     def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
         """Whether something of a dependent runs that has to be down first.
@@ -377,25 +383,31 @@ class StopBarriers:
         One that is being started waits at its closed gate. One that only comes after the provider matters
         while it is on its way down itself.
         """
-        seen = self._view.observed(unit)
-        if seen.is_down and not seen.is_populated and seen.job in ("", "start"):
+        observed = self._view.observed(unit)
+        if observed.is_down and not observed.is_populated and observed.job in ("", "start"):
             return False
-        if unit in falling(self._view, provider):
+        if unit in propagated_stops(self._view, provider):
             is_later = unit in self._view.state.edges.before.get(provider, {})
-            return is_later or not self._is_leading(unit, provider)
-        return seen.job == "stop" or seen.active == "deactivating" or self._view.grant(unit) is not None
+            return is_later or not self._is_stopping_first(unit, provider)
+        return (
+            observed.job == "stop" or observed.active == "deactivating" or self._view.grant(unit) is not None
+        )
 
-    def _stop_again(self, served: _Served, units: list[UnitName]) -> None:
+    def _stop_again(self, served: _ServedBarrier, units: list[UnitName]) -> None:
         """Repeat the stop of dependents whose stop job failed, or was cancelled by somebody's start job."""
-        fallen = falling(self._view, served.unit)
+        propagated = propagated_stops(self._view, served.unit)
         for name in units:
-            seen = self._view.observed(name)
-            is_stopping = seen.is_down or seen.active == "deactivating" or seen.job == "stop"
-            own = self._own[name] if self._is_leading(name, served.unit) else None
-            has_job = own is not None and own.client != NOBODY and bool(seen.job or not own.is_answered)
-            is_ours = name in fallen or self._view.is_shutting_down  # then the keeper makes no jobs
-            is_due = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
-            if is_due and not seen.is_unclear and self._may_stop(name):
+            observed = self._view.observed(name)
+            is_stopping = observed.is_down or observed.active == "deactivating" or observed.job == "stop"
+            raised = self._raised[name] if self._is_stopping_first(name, served.unit) else None
+            has_job = (
+                raised is not None
+                and raised.client != NO_CLIENT
+                and bool(observed.job or not raised.is_answered)
+            )
+            is_ours = name in propagated or self._view.is_shutting_down  # then the keeper makes no jobs
+            needs_stop = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
+            if needs_stop and not observed.is_unclear and self._may_stop(name):
                 self.note_stopped_by(name, served.unit)
                 served.jobs[self._view.jobs.stop(name, self._stop_done)] = None
 
@@ -403,16 +415,16 @@ class StopBarriers:
         """Whether what depends on a dependent is asked: what ran on after a stop has no hold that would."""
         return not self._view.observed(unit).is_up or self.is_clear(unit)
 
-    def _is_leading(self, unit: UnitName, provider: UnitName) -> bool:
+    def _is_stopping_first(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether a unit goes down already, by a job of its own, and the provider goes with it."""
         edges = self._view.state.edges
         return self.is_raised(unit) and any(
             provider in index.get(unit, {}) for index in (edges.stopped_with, edges.needed_by)
         )
 
-    def _restart_earlier(self, unit: UnitName) -> None:
+    def _restart_deferred(self, unit: UnitName) -> None:
         """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
-        for name in earlier(self._view, unit):
+        for name in deferred_stops(self._view, unit):
             # In the place of a stop job a restart would not wait for the hold, and its barrier.
             if self._view.observed(name).is_up and not self._view.jobs.is_being_stopped(name):
                 self._restarts[self._view.jobs.run("restart", name, self._restart_done)] = (name, unit)
@@ -434,9 +446,16 @@ class StopBarriers:
 
     def recheck(self) -> None:
         """Look again at what is unanswered: the log may say that no answer comes, or that nobody waits."""
-        heard = {self._view.me, *self._view.connected}  # these will answer; and hundreds may wait for them
-        for own in [own for own in self._own.values() if own.missing and heard.isdisjoint(own.missing)]:
-            self._progress(own)
+        connected = {
+            self._view.me,
+            *self._view.connected,
+        }  # these will answer; and hundreds may wait for them
+        for raised in [
+            raised
+            for raised in self._raised.values()
+            if raised.missing and connected.isdisjoint(raised.missing)
+        ]:
+            self._progress(raised)
         for key, served in list(self._served.items()):
             if self._boot(served.peer) != served.boot:
                 del self._served[key]
@@ -447,5 +466,5 @@ class StopBarriers:
         return row.boot if row is not None else ""
 
 
-def _call_of(own: _Own) -> Barrier:
-    return Barrier(barrier=own.barrier, unit=own.unit, epoch=EPOCH_NONE, is_restart=own.is_restart)
+def _message_of(raised: _RaisedBarrier) -> Barrier:
+    return Barrier(barrier=raised.barrier, unit=raised.unit, epoch=EPOCH_NONE, is_restart=raised.is_restart)

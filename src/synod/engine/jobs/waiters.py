@@ -11,7 +11,7 @@ from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_INFO, PRIORITY_WARNING, MessageId
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.mirror_stops import NEWS_USEC
+from synod.engine.dependencies.mirror_stops import CANCEL_DELAY_USEC
 from synod.engine.dependencies.mirrors import Mirrors
 from synod.engine.jobs.request_state import PendingRequest
 from synod.engine.jobs.resume import Resumption
@@ -86,7 +86,7 @@ class Waiters:
     def has_lost_an_await(self, one: PendingRequest) -> bool:
         """Whether a start ends for an await that failed while the question of its gate was on its way."""
         ends = map(self._refused.get, self._fatal(one.unit))
-        return any(end is not None and end + NEWS_USEC > one.asked_at for end in ends)
+        return any(end is not None and end + CANCEL_DELAY_USEC > one.asked_at for end in ends)
 
     def _fatal(self, unit: UnitName) -> tuple[UnitName, ...]:
         """Name the providers with whose awaits the start of a unit fails, by this node's drop-in."""
