@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """SYNOD_SALT= changes the random seed of every scenario.
 
-A scenario is one story with one timing. Told again with other delays it meets the races that random storms
-seldom come near: `make soak-scenarios`.
+A scenario is one sequence of events with one timing. Repeating it with other delays finds races that fuzz
+runs rarely reach: `make soak-scenarios`.
 """
 
 import os

@@ -78,7 +78,7 @@ def synodctl(world: World, node: str, request: Request) -> Call:
 
 
 def behave(world: World, name: str, node: str | None = None, **settings: int | None) -> None:
-    """Say how a service behaves, everywhere or on one node."""
+    """Set how a service behaves, on all nodes or on one node."""
     for machine in world.machines.values():
         if node in (None, machine.name):
             behaviour = machine.behaviours.setdefault(u(name), Behaviour())
@@ -95,7 +95,7 @@ def row(world: World, name: str) -> Row:
 
 
 def where(world: World, name: str) -> str:
-    """Return the names of the nodes on which a unit is active, in one word."""
+    """Return the names of the nodes on which a unit is active, concatenated."""
     return "".join(world.active(u(name)))
 
 
@@ -107,20 +107,20 @@ def node_of(world: World, name: str) -> Node:
 
 
 def voters(world: World) -> tuple[str, ...]:
-    """Return who votes by the leader's word; nobody while none leads."""
+    """Return the voters according to the leader; empty while there is no leader."""
     leader = world.leader()
     return tuple(sorted(node_of(world, leader.name).log_core.voters)) if leader is not None else ()
 
 
 def becomes(world: World, condition: Callable[[], bool], what: str, usec: int = 30 * SEC) -> None:
-    """Wait for something, and see that it stays so for a second."""
+    """Wait for a condition, and check that it holds for a second."""
     world.run_until(condition, what, usec)
     world.run(SEC)
     assert condition(), f"{what}: it did not last"
 
 
 def premise(is_given: object, what: str) -> None:
-    """Insist on what a scenario is about; with another timing (SYNOD_SALT=) it may not come about."""
+    """Check a scenario's precondition, which may not arise with another timing (SYNOD_SALT=)."""
     if not is_given and os.environ.get("SYNOD_SALT"):
         pytest.skip(f"not with this salt: {what}")
     assert is_given, what
@@ -156,7 +156,7 @@ class Order:
         machine.moved = moved  # type: ignore[method-assign]
 
     def index(self, text: str) -> int:
-        """Return the place of the first line that begins so."""
+        """Return the index of the first line that begins with ``text``."""
         return next(place for place, line in enumerate(self.lines) if line.startswith(text))
 
 
@@ -186,7 +186,7 @@ def state_of(world: World, node: str) -> NodeState:
 
 
 def with_devices(world: World, target: str, behaviour: str, *fencers: str) -> None:
-    """Give nodes a device for another one, as a restart of their agents would make known."""
+    """Give the fencers a fence device for ``target``, as if their agents had been restarted with it."""
     for name in fencers:
         world[name].devices[NodeName(target)] = behaviour
         agent = world[name].agent

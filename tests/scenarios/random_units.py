@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Three units that name each other by keys drawn at random, and one command after the other, at rest.
+"""Three units with random dependencies, and random commands that run one at a time on an idle cluster.
 
-What must be up and down after each follows from systemd.unit(5). What may be up besides is what once went
-down with another unit, and nobody has stopped since: the first intended difference of synod-unit(5).
+systemd.unit(5) determines which units must be up and down after each command. In addition, a unit may be up
+if it once stopped with another unit and has not been stopped explicitly since. This is the first intended
+difference in synod-unit(5).
 """
 
 import itertools
@@ -39,7 +40,7 @@ class Edge:
 
 
 def count_runs(world: World) -> dict[str, int]:
-    """Return counters that go on counting; those of a node begin anew with each boot."""
+    """Return live start counters that survive reboots, unlike those of a node."""
     runs, names, inner = dict.fromkeys(UNITS, 0), {u(name): name for name in UNITS}, world.moved
 
     def moved(machine: Machine, unit: UnitName, old: str, new: str) -> None:
@@ -52,7 +53,7 @@ def count_runs(world: World) -> dict[str, int]:
 
 
 class RandomUnits:
-    """A cluster, and what is known of its units between two commands."""
+    """A cluster, and the expected state of its units between two commands."""
 
     keys: tuple[str, ...] = KEYS
 
@@ -67,7 +68,7 @@ class RandomUnits:
         self._runs = count_runs(self.world)
         self.world.run(3 * SEC)
         self.waiting = set[str]()
-        """What went down with another unit."""
+        """The units that stopped with another unit."""
         self.crashed, self.history = set[str](), list[str]()
 
     def _pick(self, choices: Sequence[str]) -> str:
@@ -100,7 +101,7 @@ class RandomUnits:
     def dependencies(
         self, units: Iterable[str], keys: Collection[str], but: Collection[str] = ()
     ) -> set[str]:
-        """Return units and what they name by keys, at any remove; not by way of ``but``."""
+        """Return the units and their transitive dependencies by ``keys``, but not through ``but``."""
         found = set(units)
         for edge in reversed(self.edges):
             if edge.unit in found and edge.key in keys and edge.unit not in but:
@@ -108,7 +109,7 @@ class RandomUnits:
         return found
 
     def dependents(self, units: Iterable[str], up: set[str]) -> set[str]:
-        """Return units, and what runs and is stopped with them, at any remove."""
+        """Return the units and the running units that stop with them, transitively."""
         found = set(units)
         for edge in self.edges:
             if edge.other in found and edge.key in STOPS and edge.unit in up:
@@ -116,7 +117,7 @@ class RandomUnits:
         return found
 
     def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
-        """Whether a command is for a unit that has no place, or a start lacks what nobody starts for it."""
+        """Whether to skip a command: its unit has no node, or a start would lack a Requisite= unit."""
         verb = command.split()[-1]
         is_passed_on = verb in ("stop", "restart") and self.dependents([name], up) != {name}
         if name not in up and (verb == "crash" or is_passed_on):
@@ -150,7 +151,7 @@ class RandomUnits:
         world.run(3 * SEC)
 
     def do(self, command: str, name: str) -> None:
-        """Type a command, and hold what has become of all units against what it means."""
+        """Run a command, and check the resulting state of all units."""
         up, before, verb = self.up(), self.runs(), command.split()[-1]
         if self._is_left_out(command, name, up):
             return

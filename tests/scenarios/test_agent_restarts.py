@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two clusters get the same commands, and in one of them all agents are killed between any two.
+"""Two clusters get the same commands, and in one of them all agents are killed after each command.
 
-Nobody has to know what the commands should do: the twins must not differ, neither in what runs and how often
-it was started, nor in a fuse or a reset.
+No expected outcome is needed. The clusters must agree on the running units, the number of starts, the state
+of the watchdogs and the number of reboots.
 """
 
 from collections.abc import Callable, Iterator
@@ -59,7 +59,7 @@ def draw_spec(rng: Rng, name: str) -> UnitSpec:
 
 
 def run_actions(seed: int, *, kills_agents: bool) -> Iterator[object]:
-    """Yield what is to be seen after each deed, until one is left waiting."""
+    """Yield the observable state after each action, until a command keeps waiting or a machine is off."""
     rng = Rng("twins", seed)
     specs = {name: draw_spec(rng, name) for name in NAMES}
     world = cluster(*specs.values())

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Random words on random units, typed twice: slowly, and in haste or while a node is deaf or away.
+"""Runs random commands twice: slowly, and then quickly or while a node is isolated or off.
 
-Only their order may matter. The storms cannot tell: that a unit stays down for good breaks no invariant.
+Only the order of the commands may affect the outcome. Fuzz runs cannot check this, because a unit that stays
+down forever violates no invariant.
 """
 
 import os
@@ -20,7 +21,7 @@ KEYS: Final = ("requires", "binds_to", "part_of", "wants")
 PLACES: Final = (("b", 1), ("c", 1), ("b", None), ("c", None), ("bc", None))
 NAMES: Final = ("db", "web", "top")
 SLOW_USEC: Final = 900 * MSEC
-"""By when three units in a row have started or stopped, and the log has heard of it."""
+"""Enough time for a chain of three units to start or stop, and for the log to record it."""
 
 
 @dataclass(frozen=True)
@@ -84,7 +85,7 @@ def test_the_timing_of_commands_does_not_change_the_outcome(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_an_absent_node_does_not_change_the_outcome(seed: int) -> None:
-    """Two units only: a stop is not passed on by way of one that is down with its node."""
+    """Two units only: a stop does not propagate through a unit that is down with its node."""
     rng = Random(f"away {seed} {os.environ.get('SYNOD_SALT', '')}")
     scenario = draw_scenario(rng)
     commands = [(command, pause) for command, pause in scenario.commands if command.unit != u("top")]

@@ -27,7 +27,7 @@ from tests.scenarios.helpers import MSEC, SEC
 RECORD = read(GOLDEN / "conformance/trixie.jsonl")
 NODES = {"db": "a", "web": "b", "app": "c"}
 ELSEWHERE = ("job timeout", "cancel")
-"""What the simulated PID 1 does not know; real nodes do."""
+"""Events that the simulated PID 1 does not support; they are tested on real nodes."""
 
 
 def spec_of(cell: Cell, role: str, per_node: tuple[str, ...]) -> UnitSpec:
@@ -51,7 +51,7 @@ class RuleCluster:
     """All cells of a rule in one cluster."""
 
     def __init__(self, rule: Rule, kind: str, per_node: tuple[str, ...] = ()) -> None:
-        """Let the roles in ``free`` have Instances=all, each on its one node."""
+        """Give the roles in ``per_node`` Instances=all, each restricted to one node."""
         self.per_node = per_node
         known = [cell for cell in cells((kind,)) if cell.event.name not in ELSEWHERE]
         self.cells = [cell for cell in known if cell.rule == rule]
@@ -93,7 +93,7 @@ class RuleCluster:
         return {cell: self._outcome(cell, status[cell]) for cell in self.cells}
 
     def _start(self, cell: Cell, roles: tuple[str, ...]) -> list[Call]:
-        """Ask on the node of the last one; an instance of what runs everywhere is started where it is."""
+        """Start the roles from the node of the last role; a per-node instance is started on its own node."""
         places = [NODES[role if role in self.per_node else roles[-1]] for role in roles]
         units = map(cell.unit, roles)
         return [self.world.systemctl(node, "start", unit) for node, unit in zip(places, units, strict=True)]
@@ -111,7 +111,7 @@ class RuleCluster:
         return self._start(cell, cell.rule.starts)
 
     def _is_reloadable(self, cell: Cell, role: str) -> bool:
-        """Whether the job applies to a unit: to a target only if it has somebody to tell."""
+        """Whether a reload job applies to a unit. A target must propagate reloads for that."""
         file = self.world[NODES[role]].files.get(UnitName(cell.unit(role)))
         return cell.kind != "target" or (file is not None and file.passes_reload)
 
@@ -143,7 +143,7 @@ def test_a_rule_means_across_nodes_what_it_means_on_one(kind: str, rule: Rule) -
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
 @pytest.mark.parametrize("per_node", [("db",), ("web",), ("db", "web", "app")], ids="+".join)
 def test_a_rule_means_the_same_for_per_node_units(per_node: tuple[str, ...], rule: Rule) -> None:
-    """The log has no grants of such a unit, and no wish unless another one pulls it in."""
+    """A per-node unit has no grants in the log, and no desired state unless another unit pulls it in."""
     for cell, across in RuleCluster(rule, "notify", per_node).play().items():
         found = difference(rule, RECORD[cell.title], across)
         assert bool(found) == bool(intended(cell)), f"{cell.title}: {found or 'the same'}"

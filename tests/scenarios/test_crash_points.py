@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""An agent is killed right after one step, for each step of an everyday event: it all ends the same way.
+"""Kills an agent after each step of a common operation in turn, and checks that the outcome is the same.
 
-Storms kill at random, and hit a millisecond between two deeds once in thousands of runs.
+Fuzz runs kill at random times, and hit the millisecond between two actions once in thousands of runs.
 """
 
 from collections.abc import Callable, Iterator
@@ -83,7 +83,7 @@ def with_gate_timeout(timeout_usec: int, *, start_usec: int) -> World:
 
 
 def in_a_start(world: World, node: str, verb: str, name: str) -> None:
-    """Start web, and say something else while it waits."""
+    """Start web, and run another command while the start waits."""
     world.systemctl("c", "start", u("web"))
     world.run(500 * MSEC)
     if node == "c":
@@ -102,7 +102,7 @@ def running(*specs: UnitSpec, names: str) -> World:
 
 
 def kill_after(world: World, last: int, patch: pytest.MonkeyPatch, nodes: str) -> list[Event]:
-    """Kill whoever takes the step with that number, of those that are more than talk; they are listed."""
+    """Kill the agent that takes step ``last``; return the counted steps, which do more than send or ping."""
     step, taken = world.step, list[Event]()
 
     def counted(machine: Machine, event: Event) -> tuple[Effect, ...]:
@@ -365,7 +365,7 @@ def test_a_start_that_loses_its_annotation_while_an_agent_waits_for_the_log_is_n
 
 
 def test_a_start_that_its_provider_has_cancelled_is_not_canceled_by_the_next_agent() -> None:
-    """Seed 17381: the agent dies before it has heard what its own stop of a mirror has done."""
+    """Seed 17381: the agent dies before it observes the effects of its own stop of a mirror."""
     web = on("web", "c", requires="db slow", after="db slow")
     world = running(on("db", "b"), on("slow", "a"), web, on("other", "c", requires="db"), names="other")
     behave(world, "slow", start_usec=3 * SEC)
@@ -494,7 +494,7 @@ def test_a_new_epoch_implies_no_stop_if_two_copies_may_overlap(keys: dict[str, o
 
 
 def test_a_bound_unit_stops_once_although_another_stops_slowly() -> None:
-    """The start of the one cancels the stop of the target that the other still holds up."""
+    """The start of one unit cancels the target's stop, which the other unit still delays."""
     bound = {"binds_to": "db", "after": "db"}
     world = running(on("db", "b"), on("web", "c", **bound), on("slow", "c", **bound), names="web slow")
     behave(world, "slow", stop_usec=SEC)
@@ -544,7 +544,7 @@ def test_a_unit_stopped_without_an_agent_is_not_started_by_the_next_agent() -> N
 
 @pytest.mark.parametrize("verb", ["start", "stop"])
 def test_a_request_for_a_per_node_unit_is_not_executed_by_two_agents(verb: str) -> None:
-    """What an administrator has done to one instance since then stands."""
+    """An administrator's later command for a single instance remains in effect."""
     world = pair(per_node="db")
     if verb == "start":
         synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True))

@@ -10,7 +10,7 @@ from tests.scenarios.helpers import SEC, behave, cluster, on, row, synodctl, sys
 
 
 def chain(key: str, instances: int | None) -> World:
-    """Return a cluster in which app is part of web, which falls with db by a key."""
+    """Return a cluster in which app is part of web, which depends on db by ``key``."""
     web = on("web", "b", after="db", instances=instances, **{key: "db"})
     world = cluster(on("db", "a", failure_limit=0), web, on("app", "c", part_of="web"))
     world.run(3 * SEC)
@@ -18,7 +18,7 @@ def chain(key: str, instances: int | None) -> World:
 
 
 def prepare(world: World, verbs: str) -> None:
-    """Start db and app, and type something for web in between."""
+    """Start db and app, and run commands for web in between."""
     systemctl(world, "a", "start", "db")
     for verb in verbs.split():
         systemctl(world, "b", verb, "web")
@@ -90,7 +90,7 @@ def test_a_stop_propagates_only_through_running_units(
     """PID 1 drops the job of a unit that is down, and with it what only that job has pulled in."""
     world = chain(key, instances)
     prepare(world, verbs)
-    for _ in range(2):  # the second word finds all down, and must not let go of what the first has held
+    for _ in range(2):  # the second stop finds all units down, and must keep them stopped
         synodctl(world, "b", StopUnits(unit=u("db"), is_waiting=True))
         world.run(3 * SEC)
         assert (where(world, "app"), world["c"].services.runs(u("app"))) == (place, 1)
@@ -123,7 +123,7 @@ def test_a_stop_of_a_completed_oneshot_is_a_request(node: str, desired: Desired)
 
 @pytest.mark.parametrize(("node", "place"), [("a", ""), ("b", "c")])
 def test_a_stop_of_a_failed_unit_keeps_its_parts_down(node: str, place: str) -> None:
-    """That was stopped, and started again at once."""
+    """Regression: the part was stopped and started again at once."""
     world = cluster(on("db", "a", failure_limit=0), on("app", "c", part_of="db"))
     prepare(world, "")
     world["a"].services.crash(u("db"))

@@ -69,14 +69,14 @@ def test_the_leader_checks_each_node_no_more_often_in_a_larger_cluster(nodes: st
 
 @pytest.fixture
 def shortened_steps(monkeypatch: pytest.MonkeyPatch) -> list[events.Event]:
-    """Let all parts look after each step that may have ended with the log: they must find nothing to do."""
+    """Force a full step after each step that may have ended early in the log; it must have no effects."""
     inner, checked = Node.step, list[events.Event]()
 
     def step(node: Node, event: events.Event, now: Usec) -> tuple[Effect, ...]:
         effects = inner(node, event, now)
         has_waiters = (
             node._components.start_requests.deadline is not None
-        )  # who waits is looked at by the clock
+        )  # waiters are rechecked by the clock
         if events.is_for_the_log(event) and not has_waiters:
             checked.append(event)
             assert inner(node, events.ClientGone(client=0), now) == (), event

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Keys and commands drawn at random (random_units.py): also with mishaps, moves, Conflicts= and Upholds=."""
+"""Random keys and commands (random_units.py), also with faults, moves, Conflicts= and Upholds=."""
 
 import itertools
 from functools import partial
@@ -23,7 +23,7 @@ def play(units: RandomUnits) -> None:
 
 
 class WithFaults(RandomUnits):
-    """Something happens to a node while most commands are under way; they mean the same."""
+    """A fault hits a node during most commands, which must not change their outcome."""
 
     def _run_command(self, command: str, name: str) -> None:
         kind, node = self._pick(("", "", "kill", "kill", "reset", "reload", "freeze")), self._pick("abc")
@@ -70,7 +70,7 @@ class WithMoves(RandomUnits):
         up, before, home = self.up(), self.runs(), self.homes[name]
         here = {name} if command == "move" else {unit for unit in up if self.homes[unit] == home}
         if command != "drain" and not here.isdisjoint(self.per_node):
-            return  # whether an instance comes back after a boot hangs on how it was started
+            return  # whether an instance returns after a boot depends on how it was started
         stopping = self.dependents(here - set(self.per_node), up)
         is_stranded = not self.dependencies(stopping, NEEDS, but=up - stopping) <= up
         if is_stranded and command != "move":
@@ -105,7 +105,7 @@ class WithMoves(RandomUnits):
 
 
 class WithConflicts(RandomUnits):
-    """A start also stops rivals, for good; and what is upheld comes back by itself."""
+    """A start also stops conflicting units permanently, and upheld units return by themselves."""
 
     keys = (*KEYS, "conflicts", "conflicts", "upholds", "upholds")
 
@@ -117,7 +117,7 @@ class WithConflicts(RandomUnits):
         return {edge.other for edge in self.edges if edge.key == "upholds" and edge.unit in units}
 
     def _is_left_out(self, command: str, name: str, up: set[str]) -> bool:
-        """Also where a unit is at odds with itself, and the stop that Upholds= cancels at once."""
+        """Also skip self-contradictory dependencies, and stops that Upholds= cancels at once."""
         groups = (self.dependencies([unit], (*PULLS, *STOPS)) for unit in UNITS)
         is_futile = command == "synodctl stop" and name in self.per_node and name in self.upheld(up)
         is_contradictory = any(self.conflicts(group) & group for group in groups)
@@ -133,7 +133,7 @@ class WithConflicts(RandomUnits):
         )
         self.waiting = (self.waiting | ended | (up - now)) - self.conflicts(required)
         self.waiting -= {name} if verb != "kill-agent" else set()
-        upheld = self.upheld(now | self.waiting)  # what is to come back upholds already
+        upheld = self.upheld(now | self.waiting)  # a unit that will return already upholds others
         may_come = (
             self.dependencies(self.waiting | required | upheld, PULLS) if required or upheld else set()
         )

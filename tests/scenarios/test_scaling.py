@@ -14,7 +14,7 @@ from tests.scenarios.helpers import SEC, behave, cluster, node_of, on, spec, sys
 
 
 def lookups_per_provider(width: int) -> float:
-    """Return how often the nodes ask where a unit is up, which all that looks at providers does."""
+    """Return the calls of Readiness.holders() per provider; every check of a provider calls it."""
     names = [f"part{number}" for number in range(width)]
     parts = " ".join(names)
     world = cluster(*map(spec, names), spec("whole", requires=parts, after=parts, nodes="a"))
@@ -55,7 +55,7 @@ def test_a_stop_does_not_make_the_planner_check_every_running_unit() -> None:
 
 
 def compared_for_a_stop(width: int) -> int:
-    """Return how many units are held against the log when one of so many is stopped."""
+    """Return how many units are compared with the log when one of ``width`` units is stopped."""
     names = [f"part{number}" for number in range(width)]
     world = cluster(*(on(name, "b") for name in names), on("whole", "a", wants=" ".join(names)))
     systemctl(world, "a", "start", "whole")

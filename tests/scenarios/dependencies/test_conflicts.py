@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One start that reaches both sides of a Conflicts=: who is left out is as in systemd.unit(5)."""
+"""A start that pulls in both sides of a Conflicts= drops the same unit as in systemd.unit(5)."""
 
 import pytest
 
@@ -54,7 +54,7 @@ def test_a_conflicting_unit_that_cannot_start_leaves_the_other_in(instances: int
 
 
 def test_the_loser_is_not_waited_for_where_another_unit_would_start_it() -> None:
-    app = on("app", "c", wants="old", after="old", instances=None)  # only its await wishes
+    app = on("app", "c", wants="old", after="old", instances=None)  # only its await requests old
     world = conflicts(on("web", "c", wants="old new", after="old new"), app)
     start(world, "web")
     assert [where(world, name) for name in ("old", "new", "web")] == ["", "b", "c"]

@@ -81,7 +81,7 @@ def test_a_start_fails_if_a_required_unit_lacks_its_requisite() -> None:
     assert (places(world), where(world, "all")) == (("", ""), "c")
 
 
-# Going down together
+# Stop propagation
 
 
 @pytest.mark.parametrize("keys", STOP_PROPAGATING, ids=str)
@@ -232,7 +232,7 @@ def test_a_start_that_needs_two_that_conflict_fails() -> None:
     assert places(world) == ("", "")
 
 
-# What follows from an end
+# OnFailure= and OnSuccess=
 
 
 def test_a_failure_starts_the_on_failure_units() -> None:
@@ -327,7 +327,7 @@ def test_an_unneeded_unit_is_up_briefly() -> None:
 
 @pytest.mark.parametrize("db", [{"propagates_reload_to": "web"}, {}], ids=["to", "from"])
 def test_a_reload_is_passed_on(db: dict[str, str]) -> None:
-    """Once to each, however the annotations go round in circles."""
+    """Each unit is reloaded once, even if the annotations form a cycle."""
     web = on("web", "b", reload_propagated_from="db", propagates_reload_to="db")
     world = both(cluster(on("db", "a", **db), web))
     for node, name in (("a", "db"), ("b", "web")):

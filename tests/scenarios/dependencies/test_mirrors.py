@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The life of a mirror: it is there for who runs here, stays for a while, and is no word of a provider."""
+"""The life cycle of a mirror: it is up for local dependents, lingers, and does not prove readiness."""
 
 import pytest
 
@@ -204,7 +204,7 @@ def test_a_bound_target_that_was_left_up_stands_for_no_run() -> None:
 def test_a_new_agent_restarts_nothing_for_a_provider_that_runs_behind_a_closed_gate(
     instances: int | None, key: str
 ) -> None:
-    """It took only what had an open gate for up, until its first look."""
+    """Regression: until its first reconcile, the agent counted only units with an open gate as up."""
     web = on("web", "c", requires="db", after="db", instances=instances, failure_limit=0)
     world = cluster(on("db", "b", failure_limit=0), web, on("app", "c", after="web", **{key: "web"}))
     for name in ("web", "app"):

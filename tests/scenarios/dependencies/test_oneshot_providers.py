@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Providers that are never active: commands that are over when they are done, and what a condition skips."""
+"""Providers that never become active: oneshot commands, and units that a condition skips."""
 
 from dataclasses import replace
 
@@ -120,7 +120,7 @@ def test_it_is_done_again_for_a_recovery() -> None:
 
 
 def test_one_request_for_a_per_node_unit_runs_the_oneshot_once() -> None:
-    """The nodes that carry the word out say none of their own."""
+    """The nodes that execute the request propose no request of their own."""
     world = cluster(on("tables", "a"), spec("web", instances=None, requires="tables", after="tables"))
     world.run(3 * SEC)
     behave(world, "tables", is_brief=True)
@@ -216,7 +216,7 @@ def test_a_unit_that_needs_it_to_stay_active_does_not_start(key: str) -> None:
 
 
 def test_a_unit_is_exported_once_the_start_it_is_ordered_after_is_abandoned() -> None:
-    """Seed 83276: it came up while that one seemed to come, and nothing told of the end of that."""
+    """Seed 83276: it came up while the earlier unit seemed to be starting, and was never rechecked."""
     web, app = on("web", "b", requires="tables", after="tables"), on("app", "a", after="web")
     world = cluster(on("tables", "c", instances=None), web, app)
     world.run(3 * SEC)
@@ -228,7 +228,7 @@ def test_a_unit_is_exported_once_the_start_it_is_ordered_after_is_abandoned() ->
     world.run_until(lambda: world["a"].services.show(u("app")).active == "activating", "app starts")
     world.systemctl("c", "start", u("tables"))
     world.run(300 * MSEC)
-    node_of(world, "a").view.outbox.enqueue([u("app")])  # as any news of web does
+    node_of(world, "a").view.outbox.enqueue([u("app")])  # as any update of web does
     becomes(world, lambda: node_of(world, "b").readiness.is_up(u("app")), "others know that app is up")
 
 
@@ -246,9 +246,9 @@ def test_a_cycle_through_the_end_of_a_oneshot_ends() -> None:
 
 
 def test_a_start_skipped_at_boot_without_a_grant_does_not_count_as_completed() -> None:
-    """Seed 69110: the grant came before the news of the skip, and what required db started without it."""
+    """Seed 69110: the grant arrived before the skip was observed, and a dependent started without db."""
     world = cluster(on("db", "a"), on("other", "a"))
-    systemctl(world, "a", "start", "other")  # the fuse burns: a gate opens at once
+    systemctl(world, "a", "start", "other")  # the watchdog is armed, so a gate opens at once
     agent = world["a"].agent
     assert agent is not None
     agent.node.view.is_booting = True
@@ -287,7 +287,7 @@ def test_a_start_that_has_waited_for_its_gate_and_comes_to_nothing_is_not_made_a
 
 @pytest.mark.parametrize("is_orderly", [True, False])
 def test_a_oneshot_that_runs_again_for_a_failover_stops_conflicting_units(*, is_orderly: bool) -> None:
-    """Seed 62523: it waited for the end of a rival that nobody had asked to end."""
+    """Seed 62523: it waited for a conflicting unit whose stop had not been requested."""
     web = on("web", "b", "c", requires="tables", after="tables")
     world = cluster(on("tables", "a"), web, on("backup", "a", instances=None, conflicts="tables"))
     behave(world, "tables", is_brief=True)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A start and the end of its provider that cross: the agent knows of one of them only."""
+"""Races between a start and the end of its provider, of which the agent has observed only one."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def stopped(key: str, instances: int | None) -> World:
 
 
 def begin_web(world: World) -> Call:
-    """Start web, and return in the moment in which it begins: PID 1 has yet to tell of that."""
+    """Start web, and return as soon as it begins, before PID 1 reports that."""
     behave(world, "web", start_usec=SEC)
     call = world.systemctl("c", "start", u("web"))
     for _ in range(SEC // STEP):
@@ -119,7 +119,7 @@ def test_an_end_that_was_missed_cancels_no_start_at_its_gate() -> None:
 
 @pytest.mark.parametrize("restart_usec", [None, 4 * SEC])
 def test_a_start_waits_for_an_instance_that_ends_meanwhile_only_if_that_returns(restart_usec: int) -> None:
-    """The gate had found it up, so the log has no wish for it."""
+    """The gate had found the provider up, so the log has no start request for it."""
     web = on("web", "c", requires="db", after="db", instances=None)
     world = cluster(on("db", "b", instances=None), web)
     behave(world, "db", restart_usec=restart_usec)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""An order is waited for as long as its answer can come, and no longer."""
+"""A remote job is waited for as long as its reply can still arrive, and no longer."""
 
 import pytest
 

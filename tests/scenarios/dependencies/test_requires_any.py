@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""RequiresAny=: a stop goes on to the unit, and to its parts, only from the last of its providers."""
+"""RequiresAny=: only the stop of the last provider propagates to the unit and its parts."""
 
 import pytest
 
@@ -23,7 +23,7 @@ KINDS = pytest.mark.parametrize(("users", "providers"), [(1, 1), (1, None), (Non
 
 
 def running(users: int | None, providers: int | None) -> World:
-    """Return a cluster in which web, with its part, needs one or two; each of those stands on a disk."""
+    """Return a cluster in which web, which has a part, needs one or two; each of those needs a disk."""
     world = cluster(
         on("disk1", "a"), on("one", "b", instances=providers, requires="disk1", after="disk1"),
         on("disk2", "a"), on("two", "a", instances=providers, requires="disk2", after="disk2"),

@@ -240,7 +240,7 @@ def test_a_dependent_with_an_alternative_provider_is_not_stopped() -> None:
 
 @BOTH
 def test_the_next_failure_of_an_instance_stops_nothing(instances: int) -> None:
-    """It was started by hand, so the word that it is to stop is still the last one in the log."""
+    """It was started by hand, so the stop request is still its last request in the log."""
     world = crash_cache(running(instances, None))
     stop(world, "cache")
     systemctl(world, "b", "start", "cache")

@@ -16,7 +16,7 @@ from synod.sim.world import World
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, node_of, on, systemctl, u, where
 
 SLOW_USEC: Final = 3 * SEC
-"""Of the follower's stop: longer than a stop is waited for that has no job."""
+"""The stop time of the later unit: longer than the wait for a unit without a stop job."""
 
 
 def running(*specs: UnitSpec, per_node: str = "") -> World:
@@ -47,7 +47,7 @@ CAUSES: Final[dict[str, Callable[[World, str], object]]] = {
     "drain": drain,
 }
 CASES: Final = [(why, name) for why in CAUSES for name in ("", "db", "web") if why + name != "drainweb"]
-"""A drain stops no instance of what runs everywhere."""
+"""A drain stops no instance of a per-node unit."""
 
 
 @pytest.mark.parametrize("keys", [{}, {"wants": "db"}], ids=["after", "wants"])

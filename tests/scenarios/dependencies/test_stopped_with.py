@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What has gone down with a unit comes back with its start, and with no other word on it."""
+"""A unit that stopped with another unit returns when that unit starts, and on no other request."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def send(world: World, *requests: Request) -> None:
 
 
 def check_that_it_waits(world: World) -> None:
-    world["c"].kill_agent()  # the next one looks at every unit
+    world["c"].kill_agent()  # the next agent reconciles every unit
     world.run(2 * SEC)
     assert world["c"].services.runs(u("part")) == 1
     assert not where(world, "part")

@@ -268,7 +268,7 @@ def test_a_unit_that_survives_a_failed_provider_keeps_running() -> None:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_a_cycle_of_propagated_stops_does_not_deadlock(seed: int) -> None:
-    """The restart of web takes db along, db takes app, and app web: web goes first."""
+    """The restart of web stops db, db stops app, and app stops web. web stops first."""
     world = cluster(
         on("db", "a"), on("app", "b", requires="db"), on("web", "b", binds_to="app", after="app",
                                                          propagates_stop_to="db"), seed=seed,
@@ -330,7 +330,7 @@ def test_nobody_waits_for_a_dependent_of_a_unit_stopped_on_all_its_nodes() -> No
 
 
 def test_nobody_waits_for_a_unit_that_stays_down_with_another_one() -> None:
-    """web comes after mid, and mid hangs on db: that db is down at last is no news of mid."""
+    """web is ordered after mid, which depends on db. The end of db's stop causes no update of mid."""
     db, mid = on("db", "a", instances=None), on("mid", "b", part_of="db", wants="db", after="db")
     world = cluster(db, mid, on("web", "c", after="mid"))
     behave(world, "db", stop_usec=3 * SEC)

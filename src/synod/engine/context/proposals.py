@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Proposals: commands on their way into the log, and who waits for them.
+"""Proposals: commands that this node has submitted to the log, and the callbacks that wait for them.
 
-Every proposal carries a request id that the log applies once, so that repeating it after a lost answer or a
-change of leader is safe. When the time is up the outcome is unknown: it may still be committed.
+Every proposal carries a request id that the log applies at most once, so it is safe to retry after a lost
+reply or a leader change. After a timeout the outcome is unknown: the command may still be committed.
 """
 
 from collections.abc import Callable
@@ -18,13 +18,14 @@ from synod.model.commands import Alarm, Command, Desired, SetDesired, encode_com
 from synod.model.state import Change
 
 RETRY_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""Between repetitions: longer than a commit, shorter than an election."""
+"""The retry interval: longer than a commit, shorter than an election."""
 TIMEOUT_USEC: Final = Usec(30 * USEC_PER_SEC)
-"""How long a proposal is repeated unless its owner says otherwise."""
+"""How long a proposal is retried by default."""
 
 Settled = Callable[[Change | None], object]
-"""Called once: with what the command did, or None when that is unknown: the time was up, or a snapshot has
-taken the place of the entry.
+"""Called once with the change that the command made, or with None if the outcome is unknown.
+
+The outcome is unknown if the proposal timed out or was withdrawn, or if a snapshot replaced its entry.
 """
 
 
@@ -37,7 +38,7 @@ class _Pending:
 
 
 class Proposals:
-    """The node's own proposals that are not settled yet."""
+    """This node's proposals that are not settled yet."""
 
     def __init__(self, client: NodeName, boot: str, propose: Callable[[ReqId, bytes], None]) -> None:
         self._client = client
@@ -46,7 +47,7 @@ class Proposals:
         self._sequence = 0
         self._pending: dict[int, _Pending] = {}
         self._desired: dict[UnitName, tuple[int, Desired]] = {}
-        """The last wish on each unit, with its number."""
+        """The desired state last proposed for each unit, with the proposal's number."""
         self._now = Usec(0)
 
     def set_time(self, now: Usec) -> None:
@@ -55,23 +56,23 @@ class Proposals:
 
     @property
     def deadline(self) -> Usec | None:
-        """When the next repetition or expiry is due."""
+        """When the next proposal is retried or times out; None if none is pending."""
         if not self._pending:
             return None
         return min(min(proposal.retry_at, proposal.deadline) for proposal in self._pending.values())
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing of this node is on its way into the log."""
+        """Whether no proposal is pending."""
         return not self._pending
 
     def proposed_state(self, unit: UnitName) -> Desired | None:
-        """Return this node's last wish on a unit while it is on its way: the log's word may not last."""
+        """Return the desired state last proposed for a unit while that proposal is pending, else None."""
         number, desired = self._desired.get(unit, (0, None))
         return desired if number in self._pending else None
 
     def put(self, command: Command, settled: Settled, *, timeout_usec: Usec = TIMEOUT_USEC) -> int:
-        """Propose a command; return its number."""
+        """Propose a command and return the proposal's number. ``settled`` receives the outcome."""
         self._sequence += 1
         if isinstance(command, SetDesired):
             self._desired[command.unit] = (self._sequence, command.desired)
@@ -83,18 +84,18 @@ class Proposals:
         return self._sequence
 
     def withdraw(self, number: int) -> None:
-        """Repeat a proposal no more; it may be in the log already."""
+        """Stop retrying a pending proposal and settle it as unknown. It may be in the log already."""
         self._pending.pop(number).settled(None)
 
     def settle(self, req: ReqId | None, change: Change | None) -> None:
-        """Note that an entry was applied, and what it did if that is known."""
+        """Settle the proposal of an applied entry, if it is this node's. ``change`` is None if unknown."""
         if req is not None and (req.client, req.boot) == (self._client, self._boot):
             proposal = self._pending.pop(req.seq, None)
             if proposal is not None:
                 proposal.settled(change)
 
     def tick(self) -> None:
-        """Repeat and expire what is due."""
+        """Retry or expire the proposals whose time has come."""
         for sequence, proposal in list(self._pending.items()):
             if proposal.deadline <= self._now:
                 del self._pending[sequence]
@@ -104,7 +105,7 @@ class Proposals:
                 self._send(sequence, proposal.payload)
 
     def retry_all(self) -> None:
-        """Repeat everything at the next tick: there is a new leader."""
+        """Retry all proposals at the next tick, because there is a new leader."""
         for proposal in self._pending.values():
             proposal.retry_at = self._now
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units that conflict with one that is to start (Conflicts=): it waits until they are known to be down.
+"""Conflicts= across nodes: a start waits until every conflicting unit is known to be down.
 
-Of an exclusive unit the grant tells that it may run. An instance of what runs everywhere makes a claim
-instead: its gate opens only when the log has it as activating, and closes before the log is told of its end.
+An exclusive unit may be running while it has a grant. An instance of a per-node unit has no grant and makes
+a claim instead: its gate opens only after the log records it as activating, and closes before its end is
+reported.
 """
 
 from synod.base.ids import UnitName
@@ -14,18 +15,18 @@ from synod.model.unit_state import DOWN_STATES
 
 
 def is_contested(view: NodeView, unit: UnitName) -> bool:
-    """Whether a unit has rivals, and no grant that would tell them that it runs."""
+    """Whether a unit annotated on this node needs a claim: it has conflicting units and is not exclusive."""
     return unit in view.state.edges.conflicts and unit in view.specs and not view.is_exclusive(unit)
 
 
 def has_claim(view: NodeView, unit: UnitName) -> bool:
-    """Whether the log says that a unit may run here, and no word to the contrary is on its way."""
+    """Whether the log records the local instance as not down, and no report of its end is pending."""
     reported = view.row(unit).observed.get(view.me, "inactive")
     return reported not in DOWN_STATES and unit not in view.releasing_claims
 
 
 def is_tied(view: NodeView, unit: UnitName) -> bool:
-    """Whether a start has met the claim of a rival, and the log has no word on which of them is to run."""
+    """Whether a local start is blocked by the claim of a conflicting unit, and none of them is wanted."""
     if not is_contested(view, unit) or not view.observed(unit).is_called or view.jobs.is_being_stopped(unit):
         return False
     conflicts = [view.row(name) for name in view.state.edges.conflicts[unit]]
@@ -39,10 +40,11 @@ def _may_still_run(row: Row) -> bool:
 
 
 def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> UnitName | None:
-    """Name a unit that conflicts with one, and may be running.
+    """Return a conflicting unit that blocks the start of ``unit`` because it may be running, or None.
 
-    Should both be wanted, as after a change of annotations, the later word counts. What may start
-    without a word in the log needs one against a unit that is wanted.
+    If both units are wanted, as after a change of annotations, and the conflicting unit is not up, the later
+    request wins. A per-node unit can start without a request in the log, so a conflicting unit that is
+    merely wanted blocks it too.
     """
     row = view.row(unit)
     for name in view.state.edges.conflicts.get(unit, ()):
@@ -62,7 +64,7 @@ def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> Un
 
 
 def why_not_down(view: NodeView, conflicting: UnitName) -> str:
-    """Say why a conflicting unit is not known to be down, and what helps if nobody can ask its node."""
+    """Return a clause on why a conflicting unit may still run, with a hint if its node is lost."""
     nodes, row = view.state.nodes, view.row(conflicting)
     lost = [
         name

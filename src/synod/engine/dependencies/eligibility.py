@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Places: on which nodes a unit may run, by the log and by what others take up there."""
+"""Eligibility: the nodes on which a unit may run, given the replicated state and the other units' grants."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -16,7 +16,7 @@ from synod.planner.units.score import Table
 
 
 class Eligibility:
-    """Asks the planner's rules about one unit."""
+    """Evaluates the planner's placement rules for a single unit."""
 
     def __init__(self, view: NodeView) -> None:
         self._view: Final = view
@@ -24,7 +24,7 @@ class Eligibility:
         self._cached_refusals: dict[UnitName, dict[NodeName, str]] = {}
 
     def refusals(self, unit: UnitName) -> dict[NodeName, str]:
-        """Say for each node why it may not run one more instance; empty text where it may or will."""
+        """Return for each node why it may not run another instance; the text is empty if it may or will."""
         state, spec = self._view.state, self._view.spec(unit)
         if spec is not None and spec.needs_room:
             return self._cluster_refusals(unit)
@@ -36,7 +36,7 @@ class Eligibility:
         }
 
     def _cluster_refusals(self, unit: UnitName) -> dict[NodeName, str]:
-        """Say the same of a unit for which the whole cluster matters: once for each state of the log."""
+        """Compute refusals() for a unit with capacity or spread rules; cached for each log index."""
         state = self._view.state
         if self._cached_at != state.applied:
             self._cached_at, self._cached_refusals = state.applied, {}
@@ -46,23 +46,23 @@ class Eligibility:
         return self._cached_refusals[unit]
 
     def obstacle(self, unit: UnitName, node: NodeName) -> str:
-        """Say why a unit cannot be moved to a node. That it waits for another one ends with the move."""
+        """Return why the unit cannot move to the node, or "". A move ends any wait for a shut-down node."""
         placed = self._placed(list(self._view.state.rows.items()))
         row = replace(self._view.row(unit), awaited=None)
         return Placer(self._view.state, placed).refusals(row).get(node, "")
 
     def scores(self, unit: UnitName) -> Table:
-        """Return what speaks for and against each node, as if the unit ran nowhere."""
+        """Return the unit's score on each node, computed as if the unit had no grants."""
         placed = self._placed(list(self._view.state.rows.items())) | {unit: ()}
         return Placer(self._view.state, placed).weigh(self._view.row(unit))
 
     def may_start_elsewhere(self, row: Row, spec: UnitSpec, holders: tuple[NodeName, ...] = ()) -> bool:
-        """Whether a unit that runs everywhere has yet to come up, or to fail, on another node."""
+        """Whether a per-node unit has an eligible node outside ``holders`` on which it has not ended yet."""
         remaining = [name for name in row.reports if name not in holders and not row.has_ended_on(name)]
         return self.may_run_on(remaining, spec)
 
     def may_run_on(self, names: Iterable[NodeName], spec: UnitSpec) -> bool:
-        """Whether one of these nodes is there and may run a unit."""
+        """Whether any of these nodes accepts grants and is allowed by the unit's annotation."""
         nodes = map(self._view.state.nodes.__getitem__, names)
         return any(node.may_be_granted and not barred(spec, node) for node in nodes)
 
@@ -70,7 +70,7 @@ class Eligibility:
         return {name: tuple(grant.node for grant in row.grants.values()) for name, row in rows}
 
     def _relevant(self, unit: UnitName) -> list[tuple[UnitName, Row]]:
-        """List the rows that bear on a unit's placement: its own, its partners', those that shun it."""
+        """List the rows that affect a unit's placement: its own, and colocated or separated units."""
         rows = self._view.state.rows
         spec = self._view.row(unit).spec
         if spec is None:

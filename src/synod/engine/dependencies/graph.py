@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What goes down with a unit, by the adopted specs, and whether before it or after it.
+"""Queries on the adopted dependency graph: which units stop with a unit, and in which order.
 
-Units that only come after another one (After=): it waits for them if they happen to be stopping too.
-
-The log knows that only of a unit that is to stay down. Of a restart, a move, a shutdown, the fall of a third
-unit or the stop of one instance it is the follower's node that knows, and is asked. Since a follower may as
-well run on, a node that cannot answer holds nothing up.
-
-A start waits for a stop as well, in either order; of that the log is asked.
+- Stop propagation: units that need a unit, or are PartOf= it, stop with it. They stop first, except for
+  a part that the stopping unit itself depends on.
+- Stop order (After= alone): a stop waits for the units ordered after it, if those are stopping too. The log
+  shows this only for a unit whose desired state is stopped. For a restart, a move, a shutdown, a stop
+  propagated from a third unit or the stop of a single instance, only the node of the later unit knows, so
+  the barrier asks that node. The later unit might as well keep running, so a node that cannot answer does
+  not delay the stop.
+- Start order: a start waits for the stop of any unit that is ordered before or after it. This is decided
+  from the log alone.
 """
 
 from typing import Final
@@ -23,11 +25,11 @@ from synod.model.state import ALARMS_MAX
 from synod.model.unit_state import DOWN_JOBS
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a unit without a stop job is waited for in a shutdown: news is late, or it outlives that."""
+"""How long a shutdown waits for a unit without a stop job: the job may be unobserved, or never come."""
 
 
 def propagated_stops(view: NodeView, unit: UnitName) -> dict[UnitName, int]:
-    """List what goes down with the unit, and not after it."""
+    """Return the units that stop with this unit and need not stop after it. The result is read-only."""
     edges = view.state.edges
     needing, stopped_with = edges.needed_by.get(unit, {}), edges.stopped_with.get(unit)
     if not stopped_with:
@@ -37,7 +39,7 @@ def propagated_stops(view: NodeView, unit: UnitName) -> dict[UnitName, int]:
 
 
 def deferred_stops(view: NodeView, unit: UnitName) -> list[UnitName]:
-    """List what goes down with the unit, but after it."""
+    """List the units that stop with this unit, but after it, because this unit depends on them."""
     stopped_with = view.state.edges.stopped_with.get(unit)
     if not stopped_with:
         return []
@@ -46,7 +48,7 @@ def deferred_stops(view: NodeView, unit: UnitName) -> list[UnitName]:
 
 
 def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
-    """Name all that the unit stands on, at any remove: what it comes after or needs stops after it."""
+    """Return all units that this unit needs or is ordered after, transitively. They stop after it."""
     found, queue = dict[UnitName, None](), [unit]
     while queue:
         name = queue.pop()
@@ -59,9 +61,10 @@ def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
 
 
 def may_run_instance(row: Row, node: NodeRow) -> bool:
-    """Whether a node is to answer for an instance of what runs everywhere.
+    """Whether a barrier must ask this node about its instance of a per-node unit.
 
-    One that is lost may have started it unheard, unless its gate there never opens.
+    A lost node may have started the instance without reporting it, unless the annotation bars the unit from
+    that node. In that case only an instance that the log knows of counts.
     """
     if node.state is not NodeState.LOST or row.spec is None or not barred(row.spec, node):
         return node.state not in (NodeState.LEFT, NodeState.FENCED)
@@ -69,9 +72,9 @@ def may_run_instance(row: Row, node: NodeRow) -> bool:
 
 
 def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provider: UnitName) -> bool:
-    """Whether a unit can do without what goes down: by other instances, or by another provider."""
+    """Whether other instances of the provider, or another RequiresAny= unit, still serve the unit."""
     spec = view.spec(unit)
-    # What is only PartOf= it would be started again at once: an old word of another instance will do.
+    # A mere part of the provider would restart at once, so an unconfirmed instance is enough.
     is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
     if readiness.serves(provider, spec, is_sure=is_needed):
         return True
@@ -84,7 +87,7 @@ def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provid
 
 
 def ordered_after(view: NodeView, unit: UnitName) -> list[UnitName]:
-    """List what comes after a unit and does not go down with it, but for what waits for its stop."""
+    """List the units ordered after this unit, except those that stop with it or whose stop waits for it."""
     later = view.state.edges.before.get(unit)
     if not later:
         return []
@@ -93,7 +96,7 @@ def ordered_after(view: NodeView, unit: UnitName) -> list[UnitName]:
 
 
 def _waits_for(view: NodeView, unit: UnitName, other: UnitName) -> bool:
-    """Whether the stop of a unit may wait for that of another one, at any remove."""
+    """Whether the stop of ``unit`` may wait for the stop of ``other``, directly or transitively."""
     found, queue = dict[UnitName, None](), [unit]
     while queue and other not in found:
         name = queue.pop()
@@ -104,7 +107,7 @@ def _waits_for(view: NodeView, unit: UnitName, other: UnitName) -> bool:
 
 
 def reachable_hosts(view: NodeView, readiness: Readiness, units: list[UnitName]) -> list[NodeName]:
-    """List the nodes on which some of these units may run, and that can be asked."""
+    """List the nodes that may run any of these units and can answer a barrier."""
     nodes = dict[NodeName, None]()
     for row in map(view.row, units):
         nodes |= dict.fromkeys(row.hosts())
@@ -115,9 +118,10 @@ def reachable_hosts(view: NodeView, readiness: Readiness, units: list[UnitName])
 
 
 def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
-    """Name a unit in any order with this one that somebody has stopped, and that is not down yet.
+    """Return a unit ordered before or after this unit whose requested stop is still in progress, or None.
 
-    A stop goes before a start, whichever of the two comes after the other (systemd.unit(5), After=).
+    A stop job runs before a start job, whichever unit is ordered first (systemd.unit(5), After=). A stop
+    does not count if its node is not online or if it may be stuck.
     """
     edges, nodes = view.state.edges, view.state.nodes
     for row in map(view.row, (*edges.after.get(unit, ()), *edges.before.get(unit, ()))):
@@ -131,13 +135,16 @@ def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
 
 
 def _may_be_stuck(view: NodeView, row: Row) -> bool:
-    """Whether the stop of a unit has raised an alarm, or may have: on one node its job would be over."""
+    """Whether an alarm was raised for the unit since its last request, or may have left the alarm list.
+
+    On a single node its stop job would have ended by now.
+    """
     alarms = [alarm for index, alarm in view.state.alarms if index > row.revision]
     return len(alarms) >= ALARMS_MAX or any(alarm.unit == row.unit for alarm in alarms)
 
 
 def is_about_to_stop(view: NodeView, unit: UnitName, asked_at: Usec) -> bool:
-    """Whether a unit of this node is stopping, or about to."""
+    """Whether a local unit is stopping or about to stop. ``asked_at`` is when the barrier arrived."""
     observed = view.observed(unit)
     is_expected = view.is_shutting_down and view.now < asked_at + SHUTDOWN_JOB_USEC
     return not observed.is_still and (

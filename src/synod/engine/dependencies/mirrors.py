@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The mirrors on this node: local targets that stand for providers wherever those run (safety section 5).
+"""Mirrors: local targets that represent providers, wherever those run (safety section 5).
 
-``synod-mirror@`` goes down only by a barrier or when nobody here requires it: a crashed provider leaves a
-Requires= dependent running, as on one node. ``synod-bound@`` goes down when the provider is not up.
-Both may stay for a start that waits at its gate: their stop would cancel it.
-What an exclusive unit requires has neither: the gate waits for it, and the barrier stops the unit.
+``synod-mirror@`` stops when the provider is stopped, or when no running local unit needs it. After a crash
+of the provider it stays up for a Requires= dependent, which keeps running as on a single node.
+``synod-bound@`` stops whenever the provider is not up. Either target may stay up for a start that waits at
+its gate, because stopping the target would cancel that start.
+
+Requires= of an exclusive unit uses neither target: the gate waits for the provider, and the barrier stops
+the unit. In this module, the users of a provider are the local units that name it.
 """
 
 from collections.abc import Container, Mapping
@@ -24,11 +27,11 @@ from synod.model.saved_state import SavedBoundTarget
 from synod.model.unit_state import bound_of, mirror_of
 
 LINGER_USEC: Final = Usec(10 * USEC_PER_SEC)
-"""How long a mirror that nobody here needs any more stays (safety rule 5.7)."""
+"""How long a mirror stays up after the last local unit stops needing it (safety rule 5.7)."""
 
 
 class Mirrors:
-    """Up files and mirror targets, driven by readiness and by who needs them here."""
+    """Maintains up files and mirror targets from the readiness of providers and the needs of local units."""
 
     def __init__(
         self, view: NodeView, readiness: Readiness, publisher: Publisher, barriers: StopBarriers,
@@ -44,9 +47,9 @@ class Mirrors:
         """The number of unfinished jobs for the targets of each provider."""
         self._idle_since: dict[UnitName, Usec] = {}
         self._stopped_users: dict[UnitName, dict[UnitName, None]] = {}
-        """Providers whose bound targets have gone down with them; and the users seen to be down since."""
+        """Providers that are down with their bound target, each with the users observed down since."""
         self.awaited: Mapping[UnitName, int] = {}
-        """Providers that an await waits for, with how many."""
+        """The number of waiting awaits for each provider."""
 
     def share_waiters(self, awaited: Mapping[UnitName, int], gated: Container[UnitName]) -> None:
         """Keep references to the providers with a waiting await, and to the units with a waiting gate."""
@@ -55,11 +58,11 @@ class Mirrors:
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first mirror has lingered long enough."""
+        """When the first lingering mirror expires; None if no mirror lingers."""
         return Usec(min(self._idle_since.values()) + LINGER_USEC) if self._idle_since else None
 
     def reconcile(self, provider: UnitName) -> None:
-        """Bring the mirrors of one provider in line, once it is known who needs them here."""
+        """Update a provider's up file and targets, once the log and the local units are known."""
         is_known = self._view.is_current and self._view.are_units_read and self._publisher.is_known(provider)
         if not is_known or provider in self._busy:
             return
@@ -90,27 +93,28 @@ class Mirrors:
             self._linger(provider)
 
     def _suppresses_await(self, provider: UnitName, users: list[UnitName]) -> bool:
-        """Whether the mirror of a provider that is down does nothing but keep the next start from asking.
+        """Whether the mirror of a provider that is down must stop, so that the next start runs an await.
 
-        PID 1 drops the job of a target that is up, and the await with it. Requires= outlives a crash only if
-        the mirror does.
+        PID 1 drops the start job of a target that is up, and the await with it. But a Requires= dependent
+        survives the crash of its provider only if the mirror does.
         """
         if provider in self.awaited or self._has_barrier(provider) or self._view.row(provider).is_done:
             return False
         survivors = self._survivors(provider, users)
-        # For them alone it is never in the way, and its stop might cancel a start that has not shown yet.
+        # If all users are survivors, keep the mirror: its stop might cancel a start not yet observed.
         return not survivors or (survivors != users and not any(map(self._is_alive, survivors)))
 
     def _survivors(self, provider: UnitName, users: list[UnitName]) -> list[UnitName]:
-        """List the users that outlive a crash of the provider, and would go down with its mirror."""
+        """List the users that survive a crash of the provider, but would stop with its mirror."""
         specs = (self._view.specs[name] for name in users)
         per_node = [spec for spec in specs if not spec.is_exclusive and provider not in spec.binds_to]
         return [spec.unit for spec in per_node if provider in spec.requires]
 
     def _has_missed_a_stop(self, provider: UnitName) -> bool:
-        """Note for which run of a provider the bound target stands; return whether another one is up.
+        """Save which run of the provider the bound target represents; return whether a later run is up.
 
-        So what is bound goes down late, when the provider came back while no agent here could hear of it.
+        If the provider stopped and returned while this node could not observe it, the bound units are
+        stopped belatedly.
         """
         bound = self._view.observed(bound_of(provider))
         known = self._saved.bound_target(provider).provider_epoch
@@ -126,8 +130,8 @@ class Mirrors:
     def _bring_up(self, provider: UnitName, users: list[UnitName]) -> None:
         view = self._view
         if view.is_shutting_down:
-            return  # PID 1 refuses every start, as often as it is asked
-        # A unit that is still to be started brings the target along.
+            return  # PID 1 would refuse every start
+        # If all users are down, the start of a user pulls in the target.
         if view.observed(mirror_of(provider)).is_gone and not all(
             view.observed(name).is_gone for name in users
         ):
@@ -136,9 +140,9 @@ class Mirrors:
             self._run("start", provider, bound_of(provider))
 
     def stopping(self, provider: UnitName) -> None:
-        """Take down a lingering mirror of a provider that stops by a job.
+        """Stop the lingering mirror of a provider that is being stopped by a job.
 
-        With dependents here the barrier does it, in order.
+        If local dependents are running, the barrier stops the mirror instead, in the right order.
         """
         if not any(self._is_alive(name) for name in self._users(provider)) and not self._has_barrier(
             provider
@@ -156,14 +160,15 @@ class Mirrors:
                 self._run("stop", provider, bound_of(provider))
 
     def _unbind(self, provider: UnitName, users: list[UnitName], *, is_behind: bool) -> None:
-        """Stop the bound target of a provider that is down, and what is bound.
+        """Stop the bound units and the bound target of a provider that is down.
 
-        Its stop would cancel a start that is safe at its gate. So with nothing running behind it, it stays
-        for such a start; for a provider that is back; and behind a mirror that has to stay, where it comes
-        up with every start, whose gate asks for the provider.
+        Stopping the target would cancel a start that waits at its gate. So if no bound unit may be running,
+        the target stays up in three cases: such a start is waiting; the provider is already back; or the
+        mirror must stay up, in which case every start pulls the target in and its gate waits for the
+        provider.
         """
         bound = [name for name in users if self._binds(name, provider)]
-        if provider in self._stopped_users:  # its end is dealt with: what can do without it may be back
+        if provider in self._stopped_users:  # already handled: users without BindsTo= may be back
             bound = [name for name in bound if provider in self._view.specs[name].binds_to]
         mirror_stops = self._barriers.mirror_stops
         is_awaited = mirror_stops.would_cancel(provider, bound)
@@ -175,7 +180,7 @@ class Mirrors:
         elif is_awaited and not is_behind and all(self._will_stop(name, provider) for name in may_run):
             for observed in map(
                 self._view.observed, may_run
-            ):  # this is done at every look: each is stopped once
+            ):  # this runs at every reconcile, so skip stopping units
                 if not (
                     observed.is_down
                     or observed.is_unclear
@@ -183,18 +188,18 @@ class Mirrors:
                 ):
                     self._propagate_stop(observed.unit, provider)
         else:
-            # Not by the target alone: it carries no job to what could run without the provider, and an agent
-            # that is started anew could not tell from it whose stop this was.
+            # Stop each unit explicitly. The target does not propagate its stop to a unit that can run
+            # without the provider, and a restarted agent could not tell from the target who caused the stop.
             for name in bound:
                 self._propagate_stop(name, provider)
             self._run("stop", provider, bound_of(provider))
 
     def _will_stop(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a unit will soon be down behind a closed gate, without a stop of the bound target."""
+        """Whether a unit will soon be down behind a closed gate even if the bound target stays up."""
         return provider in self._view.specs[unit].binds_to and unit not in self._view.stop_failed
 
     def _propagate_stop(self, unit: UnitName, provider: UnitName) -> None:
-        """Stop a unit until the provider is back; at an open gate an instance may have started unseen."""
+        """Stop a unit until the provider returns. Behind an open gate it may have started unobserved."""
         view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
         if not view.observed(unit).is_gone:
             self._barriers.note_stopped_by(unit, provider)
@@ -204,7 +209,7 @@ class Mirrors:
             view.jobs.stop(unit)
 
     def _repeat_stops(self, provider: UnitName, users: list[UnitName]) -> None:
-        """Stop again what ran on after it was to go down with the provider; not what was started anew."""
+        """Stop the users again that kept running after a propagated stop, except those started since."""
         view, stopped = self._view, self._stopped_users.setdefault(provider, {})
         for name in users:
             if self._barriers.stopped_by.get(name) != provider or not self._binds(name, provider):
@@ -216,7 +221,7 @@ class Mirrors:
                 view.jobs.stop(name)
 
     def _stop_underserved(self, provider: UnitName, users: list[UnitName]) -> None:
-        """Stop what is bound to more instances than are left, or to one that is up elsewhere only."""
+        """Stop the BindsTo= users for which too few instances are up, or none on the required node."""
         for name in users:
             spec = self._view.spec(name)
             if spec is None or provider not in spec.binds_to:
@@ -236,11 +241,14 @@ class Mirrors:
         return [name for name in users if name in self._view.specs]
 
     def _is_alive(self, unit: UnitName) -> bool:
-        """Whether a unit runs here, is about to, or has the right to."""
+        """Whether a unit runs here, has a job, or has a grant on this node."""
         return not self._view.observed(unit).is_gone or self._view.grant(unit) is not None
 
     def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a mirror is started for a unit; one that is up stays for any, whose file may be older."""
+        """Whether a mirror is started for this user.
+
+        A mirror that is already up stays for any user, because the user's unit file may be older.
+        """
         return provider in self._view.specs[unit].awaited or self._binds(unit, provider)
 
     def _binds(self, unit: UnitName, provider: UnitName) -> bool:
@@ -257,7 +265,7 @@ class Mirrors:
             self._view.outbox.put(RemoveUp(unit=provider))
 
     def has_file(self, provider: UnitName) -> bool:
-        """Whether waiters for the provider are skipped."""
+        """Whether the provider has an up file, which makes PID 1 skip its awaits."""
         return provider in self._files
 
     def _run(self, verb: str, provider: UnitName, unit: UnitName) -> None:
@@ -269,7 +277,7 @@ class Mirrors:
         self._busy[provider] = self._busy.get(provider, 0) + 1
 
     def _job_done(self, verb: str, provider: UnitName, unit: UnitName, done: JobDone) -> None:
-        """Reconcile a provider after its last job; it has one pair of jobs at a time (race 3)."""
+        """Enqueue a provider after its last job. It has at most one pair of jobs at a time (race 3)."""
         if verb == "stop" and unit == bound_of(provider) and done.result != "unknown":
             # Also if the next start of a dependent has canceled the job.
             self._saved.save(provider, NO_BOUND_TARGET)
@@ -279,13 +287,13 @@ class Mirrors:
             self._view.outbox.enqueue([provider])
 
     def tick(self) -> None:
-        """Stop what has lingered long enough."""
+        """Stop the mirrors that have lingered for LINGER_USEC."""
         for provider, since in list(self._idle_since.items()):
             if since + LINGER_USEC <= self._view.now:
                 self.reconcile(provider)
                 if self._idle_since.get(provider) == since:
-                    self._idle_since[provider] = self._view.now  # not now: a barrier or a job is under way
+                    self._idle_since[provider] = self._view.now  # postponed: a barrier or job is in progress
 
     def reread(self) -> None:
-        """Look at every provider with an up file: this node's annotations changed."""
+        """Enqueue every provider with an up file, because this node's annotations changed."""
         self._view.outbox.enqueue(self._files)

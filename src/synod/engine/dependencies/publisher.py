@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What this node tells the others of its units: one is up while its hold is, and until its barrier begins.
+"""Publishes which local units are up: a unit is exported while its hold is up, until its barrier begins.
 
-Without a hold nobody would ask whether the unit may go down; so it is up for others only after its hold is.
+Without a hold, PID 1 would stop the unit without asking the agent. So other nodes see the unit as up only
+after its hold is up.
 """
 
 from synod.base.ids import UnitName
@@ -15,7 +16,7 @@ from synod.model.unit_state import DOWN_JOBS, DOWN_STATES, hold_of
 
 
 class Publisher:
-    """Starts holds, and publishes what is up."""
+    """Starts missing holds, and publishes the units that are up."""
 
     def __init__(
         self, view: NodeView, readiness: Readiness, barriers: StopBarriers, restart_deps: RestartDependencies
@@ -25,22 +26,22 @@ class Publisher:
         self._barriers = barriers
         self._restart_deps = restart_deps
         self._holds: dict[UnitName, int] = {}
-        """Units whose hold was started, and the job for it."""
+        """Units whose hold this agent started, with the job number."""
         self._reconciled: dict[UnitName, None] = {}
-        """Units that this agent has looked at by the log of today: before, it tells nobody of them."""
+        """Units that this agent has reconciled against the current log. Others are not published yet."""
 
     def reconcile(self, unit: UnitName) -> None:
-        """Bring what the others know of one unit in line with what it does."""
+        """Start the unit's hold if it is missing, lower a finished barrier, and update the unit's export."""
         view, observed, hold = self._view, self._view.observed(unit), self._view.observed(hold_of(unit))
         if not view.are_units_read:
-            return  # until then the word of the agent before this one counts
+            return  # until then the previous agent's exports remain valid
         spec = view.spec(unit)
         grant = view.grant(unit)
         may_export = view.is_current and spec is not None and (grant is not None or not spec.is_exclusive)
-        has_hold = hold.is_up  # also while it passes a reload on
+        has_hold = hold.is_up  # also while it propagates a reload
         lacks_hold = observed.is_up and hold.active in DOWN_STATES and not hold.job
         if may_export and lacks_hold:
-            is_starting = view.jobs.is_being_started(unit)  # and the hold with it
+            is_starting = view.jobs.is_being_started(unit)  # that job also starts the hold
             if (
                 unit not in self._holds
                 and unit in view.open_gates
@@ -49,19 +50,19 @@ class Publisher:
             ):
                 self._holds[unit] = view.jobs.run("start", hold_of(unit), self._hold_done)
         if has_hold or not observed.is_up or unit not in view.open_gates:
-            self._holds.pop(unit, None)  # a start that was skipped is not repeated before something changes
-        # After a restart that has failed the hold meets a closed gate, as long as what goes along waits.
+            self._holds.pop(unit, None)  # a skipped start is not repeated until something changes
+        # After a failed restart the hold waits at a closed gate while the units stopped with it are down.
         has_restart_ended = lacks_hold and not observed.job and self._barriers.is_for_a_restart(unit)
         if has_restart_ended or (observed.is_up and (has_hold or unit in view.stop_failed)):
-            self._barriers.lower(unit)  # also of what runs on after a stop job: who waits for it tries again
+            self._barriers.lower(unit)  # also if the unit survived a stop job: its waiters try again
         is_going_down = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
-        # What was told before is taken back by its barrier, and what is about to stop is not told any more.
+        # The barrier withdraws an existing export. A unit that is about to stop is not newly exported.
         is_published = self._readiness.exported(unit) and unit in self._reconciled
         is_going_down = is_going_down or (self._is_about_to_stop(unit) and not is_published)
         if view.is_current and unit not in self._reconciled:
             self._reconciled[unit] = None
             if unit in view.state.edges.named_by or unit in view.state.edges.bound_by:
-                view.outbox.enqueue([unit])  # its mirrors have waited for that
+                view.outbox.enqueue([unit])  # its mirrors were waiting for this
         is_up = may_export and has_hold and observed.is_up and not is_going_down
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         if (epoch if is_up else None) != self._readiness.epoch(unit):
@@ -72,11 +73,11 @@ class Publisher:
             self._barriers.lower(unit)
 
     def is_known(self, unit: UnitName) -> bool:
-        """Whether readiness is right about this node's copy of a unit: a new agent has to look first."""
+        """Whether the export of a local unit is accurate. A new agent must reconcile the unit first."""
         return unit in self._reconciled or unit not in self._view.specs
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
-        """Whether the keeper has asked for a stop, or will as soon as it hears that its start is over."""
+        """Whether the controller has requested a stop, or will as soon as its start job ends."""
         view, grant = self._view, self._view.grant(unit)
         is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
         return view.jobs.is_being_stopped(unit) or (is_unwanted and view.jobs.is_being_started(unit))

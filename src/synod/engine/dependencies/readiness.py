@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Readiness: which units are up anywhere, as the agents that run them say (safety section 5).
+"""Readiness: which units are up on which nodes, as reported by their agents (safety section 5).
 
-A provider counts as up only by the word of the agent whose node runs it, never by what the ledger observed.
-A word carries the sender's incarnation and a sequence number; older words are dropped.
+A provider counts as up only if the agent on its node exports it, not because the log records it as active.
+Each message carries the sender's incarnation and a sequence number, and older messages are dropped.
+
+An export is confirmed if it is local, or if its node has announced its exports over a route that is still
+intact. An unconfirmed export may be stale: it keeps dependents running, but does not let them start.
 """
 
 from collections.abc import Collection
@@ -20,7 +23,7 @@ _LIVE_STATES = (NodeState.ONLINE, NodeState.LEAVING, NodeState.UNMANAGED)
 
 @dataclass(slots=True)
 class _PeerExports:
-    """What one node says it exports."""
+    """The exports of one peer, and the agent and sequence number of the message that last changed them."""
 
     boot: str = ""
     agent: int = 0
@@ -29,23 +32,24 @@ class _PeerExports:
 
 
 class Readiness:
-    """The exports of all nodes, this one's included."""
+    """The exports of all nodes, including this node."""
 
     def __init__(self, view: NodeView, up_files: tuple[UnitName, ...], gates: dict[UnitName, Epoch]) -> None:
         self._view = view
         self._peers: dict[NodeName, _PeerExports] = {}
         self._inherited: Final = dict.fromkeys(up_files)
-        """What was up as an earlier agent of this node knew: good until those who run it have spoken."""
+        """Units that the previous agent had up files for. They count as up until their hosts announce."""
         self._exports = {unit: gates[unit] for unit in up_files if unit in gates}
         self._routes: dict[NodeName, dict[NodeName, None]] = {}
-        """Nodes that have spoken on the present stream, or by way of peers that still hear them: what others
-        said before may be old.
+        """For each node, the peers through which it has announced over an intact route, itself included.
+
+        The exports of a node without an entry may be stale.
         """
         self.sequence = 1
-        """Grows with every change of this node's exports."""
+        """Incremented with every change of this node's exports."""
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
-        """List the nodes on which the unit is up."""
+        """List the nodes on which the unit is up, sorted by name. Unconfirmed exports count."""
         nodes = self._view.state.nodes
         found = [self._view.me] if unit in self._exports else []
         for name, record in self._peers.items():
@@ -59,7 +63,11 @@ class Readiness:
         return tuple(sorted(found))
 
     def job_targets(self, unit: UnitName) -> tuple[NodeName, ...]:
-        """List the nodes to which an order for the unit goes; of who has not spoken yet the log tells."""
+        """List the nodes that receive a remote job for the unit.
+
+        These are its holders, plus the online nodes that have not announced yet and run it according to the
+        log.
+        """
         view = self._view
         announced = (*self._peers, *([view.me] if view.are_units_read else []))
         presumed = [
@@ -72,7 +80,7 @@ class Readiness:
         return tuple(sorted({*self.holders(unit), *presumed}))
 
     def pending_states(self, unit: UnitName) -> set[str | None]:
-        """Return what the log has observed of the instances that are neither up nor over."""
+        """Return the logged ActiveState of each instance that is neither up nor ended; None if unknown."""
         row, holders = self._view.row(unit), self.holders(unit)
         nodes = [grant.node for grant in row.grants.values()]
         if row.is_per_node:
@@ -83,7 +91,7 @@ class Readiness:
         return {row.observed.get(name) for name in nodes if name not in holders}
 
     def _unannounced_hosts(self, unit: UnitName) -> list[NodeName]:
-        """List the nodes that have the unit by the log, and have said nothing since this agent began."""
+        """List the unit's hosts in the log that have not announced to this agent."""
         row, nodes = self._view.row(unit), self._view.state.nodes
         names = row.hosts()
         return [
@@ -93,7 +101,7 @@ class Readiness:
         ]
 
     def _is_granted(self, unit: UnitName, node: NodeName, epoch: Epoch) -> bool:
-        """Whether the log does not contradict a peer's word, which may be old when there is no stream."""
+        """Whether a peer's export, which may be stale, is consistent with the grants in the log."""
         if epoch == EPOCH_NONE or epoch > self._view.state.applied:
             return True
         grant = self._view.row(unit).grant_on(node)
@@ -104,9 +112,9 @@ class Readiness:
         return bool(self.holders(unit))
 
     def serves(self, provider: UnitName, spec: UnitSpec | None, *, is_sure: bool = False) -> bool:
-        """Whether enough instances of a provider are up for a unit, on nodes that count for it.
+        """Whether enough instances of a provider are up, on the right nodes, for the unit with this spec.
 
-        With ``is_sure`` only words that are not old count, as for is_confirmed().
+        With ``is_sure`` only confirmed exports count, as in is_confirmed().
         """
         holders = self.holders(provider)
         if is_sure:
@@ -114,7 +122,7 @@ class Readiness:
         return self.suffice(holders, provider, spec)
 
     def suffice(self, holders: Collection[NodeName], provider: UnitName, spec: UnitSpec | None) -> bool:
-        """Whether instances of a provider on these nodes are what a unit asks for."""
+        """Whether instances of a provider on these nodes satisfy the unit with this spec."""
         colocated = self.colocated_nodes(provider, spec)
         if colocated and not any(name in holders for name in colocated):
             return False
@@ -127,9 +135,9 @@ class Readiness:
         )
 
     def colocated_nodes(self, provider: UnitName, spec: UnitSpec | None) -> tuple[NodeName, ...]:
-        """List the nodes of a unit that goes with one of a provider's instances, and means that one.
+        """List the nodes of a unit that is colocated with the provider, and needs an instance there.
 
-        None when any instance will do.
+        The result is empty if any instance will do.
         """
         other = self._view.row(provider).spec
         if spec is None or other is None or other.instances == 1 or provider not in spec.colocate_with:
@@ -138,9 +146,9 @@ class Readiness:
         return (self._view.me,) if self._view.me in nodes else nodes
 
     def claimants(self, unit: UnitName) -> list[NodeName]:
-        """List the peers that say or said last that the unit is up there, whatever the log knows.
+        """List the peers whose last report has the unit up, regardless of the log's grants.
 
-        But for a proof: of an incarnation that was fenced nothing runs any more.
+        A fenced incarnation is left out, because it is proven to run nothing.
         """
         claims = [(name, record.boot) for name, record in self._peers.items() if unit in record.exports]
         return [name for name, boot in claims if not self._is_fenced(name, boot)]
@@ -150,25 +158,26 @@ class Readiness:
         return row is not None and row.state is NodeState.FENCED and row.boot == boot
 
     def is_confirmed(self, unit: UnitName) -> bool:
-        """Whether an instance is up by a word that is not old: without it nothing is started.
+        """Whether an instance is up according to a confirmed export, which every start requires.
 
-        What runs already is not stopped for the want of it: a stream that is reset is no news of a provider.
+        Running units do not stop for lack of confirmation: a stream reset says nothing about the provider.
         """
         return any(name == self._view.me or name in self._routes for name in self.holders(unit))
 
     def has_route(self, peer: NodeName) -> bool:
-        """Whether a peer has told of its units by a way that is still there, and so can answer a barrier."""
+        """Whether a peer has announced over an intact route, so that it can answer a barrier."""
         return peer in self._routes
 
     def agent_of(self, peer: NodeName) -> tuple[str, int] | None:
-        """Return the incarnation and the agent of a peer that has spoken last; None if none has."""
+        """Return the incarnation and agent number from a peer's last announcement, or None."""
         record = self._peers.get(peer)
         return (record.boot, record.agent) if record is not None else None
 
     def single_epoch(self, unit: UnitName) -> Epoch:
-        """Return the epoch of the only copy of a unit, by a word that is not old; else EPOCH_NONE.
+        """Return the epoch of a single-instance unit's confirmed export, or EPOCH_NONE.
 
-        Of such a unit a later epoch shows that it was down in between (safety rule 5.2).
+        Copies of such a unit never overlap, so a later epoch proves that it was down in between (safety rule
+        5.2). The result is also EPOCH_NONE for a unit that starts its new copy before it stops the old copy.
         """
         spec, holders = self._view.spec(unit), self.holders(unit)
         is_single = spec is not None and spec.instances == 1 and not spec.starts_first
@@ -178,12 +187,12 @@ class Readiness:
         return exports[unit]
 
     def lost(self, peer: NodeName) -> None:
-        """Note that a peer cannot be heard any more, nor whom it heard."""
+        """Drop the route to a peer, and every route through it."""
         for node in list(self._routes):
             self.route_lost(node, by=peer)
 
     def route_lost(self, node: NodeName, *, by: NodeName) -> None:
-        """Note that a node's words do not come any more by way of a peer, or not without a gap."""
+        """Drop the route to ``node`` through the peer ``by``: messages on it may have been lost."""
         relays = self._routes.get(node, {})
         if by in relays:
             del relays[by]
@@ -192,15 +201,15 @@ class Readiness:
                 self._view.outbox.enqueue(self.exports_of(node))
 
     def exported(self, unit: UnitName) -> bool:
-        """Whether this node says that the unit is up here."""
+        """Whether this node exports the unit."""
         return unit in self._exports
 
     def epoch(self, unit: UnitName) -> Epoch | None:
-        """Return under which grant this node says that the unit is up here; None: it does not."""
+        """Return the epoch under which this node exports the unit; None if it does not export it."""
         return self._exports.get(unit)
 
     def publish(self, unit: UnitName, epoch: Epoch, *, is_up: bool, is_stopping: bool) -> None:
-        """Tell every node that can be reached that an export of this one changed."""
+        """Change an export of this node, and send the change on every route."""
         if is_up:
             self._exports[unit] = epoch
         else:
@@ -220,7 +229,7 @@ class Readiness:
             self._view.outbox.send_via(relay, node, message)
 
     def announce(self, relay: NodeName, node: NodeName) -> None:
-        """Tell a node, by a new way, all that this one exports."""
+        """Send all exports of this node to ``node`` over a new route through ``relay``."""
         exports = tuple(Export(unit=unit, epoch=epoch) for unit, epoch in self._exports.items())
         message = Announce(
             boot=self._view.boot, agent=self._view.agent, exports=exports, sequence=self.sequence
@@ -228,7 +237,7 @@ class Readiness:
         self._view.outbox.send_via(relay, node, message)
 
     def receive_announce(self, peer: NodeName, message: Announce, *, by: NodeName) -> None:
-        """Replace what a node said before, unless it has said something later by another way."""
+        """Replace a peer's exports, unless a later message has arrived over another route."""
         old = self._peers.get(peer, _PeerExports())
         if message.boot == old.boot and message.agent < old.agent:
             return
@@ -243,11 +252,11 @@ class Readiness:
         self._view.outbox.enqueue([*old.exports, *exports])
 
     def receive_ready(self, peer: NodeName, message: Ready) -> bool:
-        """Take one changed export; return whether it was news."""
+        """Apply one changed export. Return False if the message is outdated or from an unannounced agent."""
         record = self._peers.get(peer)
         if record is None or (record.boot, record.agent) != (message.boot, message.agent):
             return False
-        # What may run everywhere has no epoch, also when it had one until now.
+        # A per-node unit has no epoch, even if it was exclusive until now.
         is_older = EPOCH_NONE < message.epoch < record.exports.get(message.unit, EPOCH_NONE)
         if message.sequence <= record.sequence or is_older:
             return False
@@ -260,13 +269,13 @@ class Readiness:
         return True
 
     def retract(self, peer: NodeName, unit: UnitName) -> None:
-        """Forget an export whose barrier has begun."""
+        """Remove a peer's export because its barrier has begun."""
         record = self._peers.get(peer)
         if record is not None:
             record.exports.pop(unit, None)
         self._view.outbox.enqueue([unit])
 
     def exports_of(self, peer: NodeName) -> tuple[UnitName, ...]:
-        """List what a peer said it exports, whatever its state, or may have said to an earlier agent."""
+        """List a peer's exports regardless of its state; before it announces, the inherited up files."""
         record = self._peers.get(peer)
         return tuple(record.exports if record is not None else self._inherited)

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units of this node that wait for the start or the stop of another one, and the next look at them.
+"""Periodically reconciles local units that wait for the start or stop of another unit.
 
-Whether that is still on its way may hang on units that are further away than a change touches: it waits for
-a provider, and that one for another that was just stopped. So who waits asks again.
+Whether that start or stop is still expected may depend on units further away in the graph, whose changes do
+not enqueue the waiting unit. For example, the awaited unit waits for a provider whose own provider was just
+stopped. So waiting units are polled.
 """
 
 from typing import Final
@@ -17,22 +18,22 @@ RECHECK_USEC: Final = Usec(1 * USEC_PER_SEC)
 
 
 class Rechecks:
-    """Has units looked at again, as long as they wait."""
+    """Enqueues each waiting unit every RECHECK_USEC for as long as it waits."""
 
     def __init__(self, view: NodeView, start_check: StartCheck) -> None:
         self._view = view
         self._start_check = start_check
         self._waiting: dict[UnitName, UnitName] = {}
-        """Who waits, and one for which it does."""
+        """Each waiting unit, with one of the units that it waits for."""
         self._recheck_at = Usec(0)
 
     @property
     def deadline(self) -> Usec | None:
-        """When to look again."""
+        """When the next recheck is scheduled; None if no unit waits."""
         return self._recheck_at if self._waiting else None
 
     def reconcile(self, unit: UnitName) -> None:
-        """Note whether a unit waits here for one in order with it, or the hold of one that is up does."""
+        """Record whether the start of a local unit, or of its missing hold, waits because of ordering."""
         view = self._view
         is_here = unit in view.specs and (view.grant(unit) is not None or not view.is_exclusive(unit))
         is_at_gate = view.observed(unit).is_down or view.is_without_hold(unit)
@@ -51,6 +52,6 @@ class Rechecks:
         )
 
     def tick(self) -> None:
-        """Look at all that wait."""
+        """Enqueue all waiting units and schedule the next recheck."""
         self._recheck_at = Usec(self._view.now + RECHECK_USEC)
         self._view.outbox.enqueue(self._waiting)

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Orders: restart or reload a unit where it runs, asked for anywhere.
+"""Remote jobs: restart or reload a unit on the nodes that run it, on a request from any node.
 
-An order is not a decision, so it does not pass through the log. When its answer is lost the outcome is
-unknown. A reload is passed on to all that is reloaded with the unit, and with that in turn, from the one
-node on which it began: so it ends, however the annotations go round in circles.
+A remote job changes no desired state, so it bypasses the log. If its reply is lost, the outcome is unknown.
+The node on which a reload began propagates it to all affected units, transitively. The receivers do not
+propagate it further, so cycles in the annotations are harmless.
 """
 
 from dataclasses import dataclass, field
@@ -21,16 +21,16 @@ from synod.engine.protocol.messages import RemoteJob, RemoteJobDone
 from synod.model.commands import NodeState
 
 TIMEOUT_USEC: Final = Usec(120 * USEC_PER_SEC)
-"""Longer than the 90 s that PID 1 gives a start or a stop."""
+"""How long to wait for a reply. Longer than PID 1's default start and stop timeout of 90 s."""
 RELOAD_WITH: Final = "reload-with"
-"""The verb of a reload that was passed on: it matters to nobody whether it succeeds."""
+"""The verb of a propagated reload. Its failure does not fail the original reload."""
 VERBS: Final = ("restart", "reload", RELOAD_WITH)
 _GONE: Final = (NodeState.LOST, NodeState.FENCED, NodeState.LEFT)
 
 
 @dataclass(slots=True)
 class _ReloadBatch:
-    """Reloads of several units for one client."""
+    """The propagated reloads that one client waits for."""
 
     remaining: int
     messages: list[str] = field(default_factory=list)
@@ -46,12 +46,12 @@ class _PendingJob:
     failures: list[str] = field(default_factory=list)
     batch: _ReloadBatch | None = None
     cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
-    """Nodes to which there has been no stream since, with their agents then: only those can answer."""
+    """Nodes that have been disconnected since the job was sent, each with the only agent that can reply."""
     unanswered: list[NodeName] = field(default_factory=list)
 
 
 class RemoteJobs:
-    """Orders given by clients of this node, and orders carried out for peers."""
+    """Sends remote jobs for local clients, and executes the remote jobs of peers."""
 
     def __init__(self, view: NodeView, readiness: Readiness) -> None:
         self._view = view
@@ -61,15 +61,15 @@ class RemoteJobs:
         self._running: set[tuple[NodeName, int]] = set()
         """The sender and the number of each remote job that is running here."""
         self._propagated: dict[UnitName, None] = {}
-        """Units reloaded here because others were: that is not passed on again."""
+        """Units with a propagated reload on this node, which must not be propagated again."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first answer is overdue."""
+        """When the first pending job times out; None if there is none."""
         return min(pending.deadline for pending in self._pending.values()) if self._pending else None
 
     def submit(self, client: int, unit: UnitName, verb: str) -> bool:
-        """Send an order to every node that runs the unit; return whether there is one."""
+        """Send a job to every node that runs the unit. Return False, without a reply, if no node runs it."""
         holders = self._readiness.job_targets(unit)
         if not holders:
             return False
@@ -83,7 +83,7 @@ class RemoteJobs:
         return True
 
     def pass_reload(self, client: int, unit: UnitName) -> None:
-        """Reload what is reloaded with a unit of this node; the client is told when all have been."""
+        """Propagate the reload of a local unit, and reply to the client when all reloads have ended."""
         visited: dict[UnitName, None] = {unit: None}
         queue = [] if unit in self._propagated else [unit]
         self._propagated.pop(unit, None)
@@ -111,7 +111,7 @@ class RemoteJobs:
             self._view.outbox.send(node, order)
 
     def execute(self, peer: NodeName, order: RemoteJob) -> None:
-        """Carry out an order, once however often it arrives."""
+        """Execute a remote job. An unknown verb, or a duplicate of a running job, is ignored."""
         if order.verb not in VERBS or (peer, order.order) in self._running:
             return
         is_unread = not self._view.are_units_read and self._view.me in self._view.row(order.unit).reports
@@ -136,7 +136,7 @@ class RemoteJobs:
             self._view.outbox.send(peer, RemoteJobDone(order=order, result=result))
 
     def receive_done(self, peer: NodeName, message: RemoteJobDone) -> None:
-        """Take an answer; the client is answered with the last one."""
+        """Record a node's result, and reply to the client after the last result."""
         pending = self._pending.get(message.order)
         if pending is None or peer not in pending.missing:
             return
@@ -146,7 +146,7 @@ class RemoteJobs:
         self._conclude(message.order)
 
     def reconcile(self) -> None:
-        """Wait no longer for a node that is lost, or whose agent is not the one that had the order."""
+        """Stop waiting for a node that is lost, or whose agent was replaced after the job was sent."""
         view = self._view
         for number, pending in list(self._pending.items()):
             for node in [node for node in pending.missing if node != view.me]:
@@ -187,7 +187,7 @@ class RemoteJobs:
             self._view.outbox.put(Reply(client=pending.client, status=ExitStatus.SUCCESS, text=text))
 
     def tick(self) -> None:
-        """Report what was not answered in time as unknown."""
+        """Report an unknown outcome for the jobs that have timed out."""
         for number, pending in list(self._pending.items()):
             if pending.deadline <= self._view.now:
                 pending.unanswered += pending.missing

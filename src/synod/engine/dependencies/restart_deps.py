@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the units need that restart along with one of this node's.
+"""Starts the dependencies of the units that restart together with a local unit.
 
-On one node each of them gets a restart job, which pulls in what it requires and wants. Here they are stopped
-by a barrier and come back by themselves, which is no wish (safety rule 6.4): one that ran on after the
-failure of another provider would stay down for good. So the restart's node says those wishes, once they are
-down: a stop goes before a start (systemd.unit(5), After=).
+On a single node each of those units gets a restart job, which pulls in the units that it requires and wants.
+In a cluster a barrier stops them and they return without a start request (safety rule 6.4). A unit that had
+survived the failure of another provider would then stay down forever. So the restarting unit's node proposes
+the start requests. It does so once the dependents are down, because a stop runs before a start
+(systemd.unit(5), After=).
 
-A command that is done is not repeated: who requires it may be back before the log has the wish.
+A completed oneshot is not run again, because its dependent may be back before the request is committed.
 """
 
 from dataclasses import dataclass
@@ -23,21 +24,21 @@ from synod.model.spec import UnitSpec
 from synod.model.transaction import is_stopped_since, pulled_in
 
 _Running = dict[UnitName, tuple[NodeName, ...]]
-"""A unit and all that may go down with it, with the nodes on which each was up."""
+"""A unit and the units that may stop with it, each with the nodes on which it was up."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Restart:
-    """How things stood when its barrier was raised."""
+    """The log index and the running units at the time when a restart's barrier was raised."""
 
     entry: int
     running: _Running
     is_manual: bool
-    """Else it is by Restart=, which starts nothing that is only wanted."""
+    """False for an automatic restart (Restart=), which does not start units that are only wanted."""
 
 
 class RestartDependencies:
-    """The restarts whose barriers are under way."""
+    """Tracks the restarts whose barriers are in progress."""
 
     def __init__(
         self, view: NodeView, readiness: Readiness, barriers: StopBarriers, proposals: Proposals
@@ -48,18 +49,18 @@ class RestartDependencies:
         self._proposals = proposals
         self._restarts: dict[UnitName, _Restart] = {}
         self._running_at_stop: dict[UnitName, _Running] = {}
-        """What ran when a unit went down whose hold may yet ask for a restart."""
+        """The units that ran when a unit went down, in case its hold later reports a restart."""
 
     def before_publish(self, unit: UnitName, *, is_up: bool) -> None:
-        """Note what runs before others are told that a unit is down: what is bound goes down at once."""
+        """Record the running units before a unit is published as down, which stops bound units."""
         self._running_at_stop.pop(unit, None)
         if not is_up and unit in self._view.state.edges.bound_by:
             self._running_at_stop[unit] = self._running(unit)
 
     def note(self, request: HoldRequest) -> None:
-        """Note what runs, before the barrier of a restart is raised."""
+        """Record the running units before the barrier of a restart is raised."""
         running, previous = self._running(request.unit), self._running_at_stop.pop(request.unit, {})
-        if not request.has_failed:  # as on one node, Restart= does not reach what the crash has stopped
+        if not request.has_failed:  # as on one node, Restart= skips units that the crash stopped
             running |= previous
         self._restarts[request.unit] = _Restart(self._view.state.applied, running, not request.has_failed)
 
@@ -73,7 +74,7 @@ class RestartDependencies:
         return running
 
     def reconcile(self) -> None:
-        """Say the wishes of those whose barriers are over, unless a stop has taken their place."""
+        """Propose the starts for each restart whose barrier has finished, unless a stop replaced it."""
         for unit in [unit for unit in self._restarts if not self._barriers.is_awaited(unit)]:
             restart = self._restarts.pop(unit)
             if self._view.observed(unit).job not in ("", "stop"):
@@ -81,7 +82,7 @@ class RestartDependencies:
                     self._set_desired(name, restart.entry)
 
     def _needed_starts(self, unit: UnitName, restart: _Restart) -> dict[UnitName, None]:
-        """Name what the units pull in that have gone down with one, and is not on its way back."""
+        """Return the idle units that are pulled in by the dependents that stopped for this restart."""
         found = dict[UnitName, None]()
         for name, holders in restart.running.items():
             row, spec = self._view.row(name), self._view.spec(name)
@@ -93,7 +94,7 @@ class RestartDependencies:
         return {name: None for name in found if name not in restart.running}
 
     def _is_idle(self, provider: UnitName, user: UnitSpec) -> bool:
-        """Whether a provider stays down without a word; the stop of a required one is for its user too."""
+        """Whether a provider needs a start request. The stop of a needed provider also covers its user."""
         row = self._view.row(provider)
         if row.spec is None or row.is_done or row.is_left_alone or self._readiness.serves(provider, user):
             return False
@@ -102,7 +103,7 @@ class RestartDependencies:
         return not (row.spec.is_exclusive and row.is_wanted) or self._view.stopped_with(provider) is not None
 
     def _set_desired(self, unit: UnitName, entry: int) -> None:
-        """Want a unit, unless that would undo a stop that is later than the restart."""
+        """Propose to start a unit, unless that would undo a stop requested after the log index ``entry``."""
         view, rows = self._view, self._view.state.rows
         proposed = map(self._proposals.proposed_state, pulled_in(rows, unit))
         if is_stopped_since(rows, unit, entry) or Desired.STOPPED in proposed:

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Verdicts: may a unit start now, and if not, what is it waiting for or why will it never.
+"""The start check: whether a unit may start now, and if not, what it waits for or why it cannot start.
 
-The same words answer a waiting gate, ``synodctl why`` and the status line of a waiter.
-
-What the judge (``result``) says of a start.
-
-Why a unit that has a grant is not up, as far as it lies with the node that holds it.
+may_start() decides whether a gate on this node may open. evaluate() returns the cluster-wide outlook of a
+start with an explanation, which is used for the reply to a gate, for ``synodctl why`` and for the status
+line of a waiter. For a unit that has a grant and is not up, the explanation includes the state of the node
+that holds the grant.
 """
 
 from collections.abc import Container
@@ -30,45 +29,45 @@ from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, bound_of, mirror
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""How long the failure of an instance has to stand: it may be that of the run before the last word."""
+"""How long an instance must stay failed to count: the failure may predate the last start request."""
 TRANSIENT_STATES: Final = (AUTO_RESTART, *MOVING_STATES)
 
 
 class Outlook(Enum):
-    """What a start of a unit has before it."""
+    """The expected outcome of a unit's start."""
 
     UP = auto()
     WAITING = auto()
     UNSATISFIABLE = auto()
-    """It will not come up unless somebody changes something."""
+    """The unit will not come up without intervention."""
 
 
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """A prospect and the sentence that explains it."""
+    """An outlook and the sentence that explains it."""
 
     outlook: Outlook
     text: str
     is_cycle: bool = False
     """Whether the units wait for each other."""
     stalled: UnitName = NO_UNIT
-    """What is waited for that runs everywhere, has ended on all nodes, and starts only on a further word."""
+    """The awaited per-node unit, if it is down on all nodes and starts only on a new request."""
 
     def for_dependent(self, text: str) -> "CheckResult":
-        """Return the verdict on a unit that cannot start without the one of this verdict."""
+        """Return a WAITING result for a dependent of this result's unit, with ``text`` as its prefix."""
         return CheckResult(Outlook.WAITING, f"{text}: {self.text}", stalled=self.stalled)
 
 
 def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
-    """Return a clause to follow the node's name; empty when nothing is known to be amiss there."""
+    """Return a clause, to follow the node's name, on why a granted unit is delayed there; "" if unknown."""
     action = "may be started" if row.is_left_alone else "starts"
     return _node_delay(state, node, action) or _last_alarm(state, row, node)
 
 
 def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
-    """Say why nothing is known of a node that holds grants, and what its unit does elsewhere after that.
+    """Return a clause about a grant holder that is lost, unmanaged or leaving; otherwise "".
 
-    Empty when its agent is there.
+    ``action`` describes what happens to the unit elsewhere once a lost node is fenced.
     """
     row = state.nodes[node]
     match row.state:
@@ -86,7 +85,7 @@ def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
 
 
 def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
-    """Return the last alarm about a unit since a node has its grant, as that it does not end there."""
+    """Return a clause with the node's last alarm about the unit since it received the grant, or ""."""
     grant = row.grant_on(node)
     since = grant.epoch if grant is not None else state.applied
     texts = [alarm.text for index, alarm in state.alarms
@@ -95,7 +94,7 @@ def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
 
 
 class StartCheck:
-    """Reads the state, the readiness and the barriers; changes none of them."""
+    """Evaluates starts from the replicated state, readiness and barriers, and changes none of them."""
 
     def __init__(self, view: NodeView, readiness: Readiness, barriers: StopBarriers) -> None:
         self._view = view
@@ -104,20 +103,21 @@ class StartCheck:
         self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
         self._last_missing: dict[UnitName, UnitName] = {}
-        """The provider that each unit lacked last: of hundreds it is the one to ask about first."""
+        """The provider that each unit lacked last. It is checked first, since there may be hundreds."""
         self._failed: dict[UnitName, tuple[int, Usec]] = {}
-        """Of what runs everywhere and has failed: after which word, and since when that is known here."""
+        """For each failed per-node unit: its revision, and when this node first noticed the failure."""
 
     def share_unprepared(self, units: Container[UnitName]) -> None:
         """Keep a reference to the restarting units that may not start before their gate has asked."""
         self._unprepared = units
 
-    # May it start on this node, now?
+    # Whether a unit may start on this node now
 
     def may_start(self, unit: UnitName, *, is_running: bool = False) -> bool:
-        """Whether everything that the unit needs or comes after is settled.
+        """Whether the unit's gate may be open: its providers are up and no ordering or conflict blocks it.
 
-        For a unit that runs, its Restart= included, an old word of a provider is good enough.
+        With ``is_running``, which also covers Restart=, an unconfirmed export of a provider is enough, and
+        conflicts and pending stops are ignored.
         """
         spec = self._view.spec(unit)
         if spec is None or self._view.is_leaving or self._view.is_shutting_down or unit in self._unprepared:
@@ -146,13 +146,13 @@ class StartCheck:
         return not has_barrier and self._readiness.serves(name, spec, is_sure=is_sure)
 
     def lacks_requirement(self, unit: UnitName) -> bool:
-        """Whether something that a unit requires is down, or on its way there."""
+        """Whether a unit that this unit requires is down or has a stop barrier."""
         spec = self._view.spec(unit)
         required = spec.requires if spec is not None else ()
         return not all(self._serves(name, spec, is_sure=False) for name in required)
 
     def affected_by(self, unit: UnitName) -> dict[UnitName, None]:
-        """Name the units for whose start news of this one may make a difference."""
+        """Return the units whose start check may change when this unit changes."""
         edges, found = self._view.state.edges, dict[UnitName, None]()
         for index in (edges.named_by, edges.needed_by, edges.before):
             found |= {name: None for name in index.get(unit, ()) if self._matters(unit, name)}
@@ -165,15 +165,16 @@ class StartCheck:
         return found
 
     def _matters(self, provider: UnitName, unit: UnitName) -> bool:
-        """Whether news of a provider is reason to look at a unit, and so at its hundreds of others.
+        """Whether a change of the provider requires checking the unit, which may have hundreds of providers.
 
-        One that serves closes no gate; and behind the open gate of a grant nothing is waited for.
+        It does not if the unit's gate is open under a grant and the provider is confirmed up: the gate stays
+        open and no start waits.
         """
         is_open = bool(self._view.open_gates.get(unit))
         return not is_open or not self._serves(provider, self._view.spec(unit), is_sure=True)
 
     def _has_completed(self, name: UnitName, spec: UnitSpec) -> bool:
-        """Whether a provider has done its work for a unit that needs that, and not that it is active."""
+        """Whether a oneshot or skipped provider has completed, and the dependent does not need it active."""
         row = self._view.row(name)
         if not row.is_done or name in spec.binds_to or name in spec.requisite:
             return False
@@ -181,7 +182,7 @@ class StartCheck:
         return row.failure is not None or self._readiness.suffice(done, name, spec)
 
     def pending(self, unit: UnitName, likely: UnitName = NO_UNIT) -> UnitName | None:
-        """Name a unit that this one comes after and that is on its way up; ``likely`` if that is one."""
+        """Return a starting unit that this unit is ordered after, or None. ``likely`` is checked first."""
         names = dict.fromkeys(self._view.state.edges.after.get(unit, {}))
         own, spec = self._view.specs.get(unit), self._view.spec(unit)
         if own is not None:
@@ -194,29 +195,30 @@ class StartCheck:
         return None
 
     def _has_job(self, unit: UnitName) -> bool:
-        """Whether a unit would have a job on one node, for which all that comes after it waits.
+        """Whether the unit would have a job on a single node, which delays the units ordered after it.
 
-        Of what runs everywhere the log may know no wish: systemctl starts an instance without one.
+        A per-node unit may have no desired state in the log, because systemctl starts an instance without
+        one.
         """
         row = self._view.row(unit)
         states = self._readiness.pending_states(unit)
         if states == {AUTO_RESTART}:
-            return False  # its start has failed, and may do so for ever
+            return False  # its start has failed, and may keep failing forever
         is_changing = not states.isdisjoint(MOVING_STATES)
         return (is_changing and (row.is_per_node or row.is_frozen)) or self._expects_instance(unit)
 
     def has_propagated_stop(self, unit: UnitName) -> bool:
-        """Whether a unit went down with another one that stays down, and nobody has asked for it since."""
+        """Whether a unit stopped with another unit that stays down, and has not been requested since."""
         return self._view.stopped_with(unit) is not None
 
     def is_kept_down(self, unit: UnitName) -> bool:
-        """Whether a unit that is down will not be started as things are."""
+        """Whether a unit that is down will not be started in the current state."""
         return self.has_propagated_stop(unit) or not self.may_start(unit)
 
     def _awaits_stop_cause(self, unit: UnitName) -> bool:
-        """Whether a unit has just gone down with another one that is about to come back.
+        """Whether a unit must wait for the unit whose stop was just propagated to it.
 
-        The log may be about to say that this one stays down.
+        Either that unit is about to return, or the log may be about to record that it stays down.
         """
         cause, edges = self._barriers.stopped_by.get(unit), self._view.state.edges
         if cause is not None and any(map(self._is_stop_unlogged, self._view.row(unit).stopped_with)):
@@ -233,27 +235,27 @@ class StartCheck:
         return self._is_stop_unlogged(cause) or is_away or self.may_come_up(cause)
 
     def _is_stop_unlogged(self, unit: UnitName) -> bool:
-        """Whether what runs everywhere has gone down, and the log has yet to hear of it."""
+        """Whether a per-node unit is down while the log still records it as up."""
         row = self._view.row(unit)
         return row.is_seen_up and not self._view.is_exclusive(unit) and not self._readiness.is_up(unit)
 
     def has_conflict(self, unit: UnitName) -> bool:
-        """Whether a unit that conflicts with one may be running."""
+        """Whether a unit that conflicts with this unit may be running."""
         return conflicting_unit(self._view, self._readiness, unit) is not None
 
     def may_come_up(self, unit: UnitName) -> bool:
-        """Whether a unit is not up, and may come up without a further word."""
+        """Whether a unit is not up and may come up without a new request."""
         return not self._readiness.is_up(unit) and self._expects_instance(unit)
 
     def _expects_instance(self, unit: UnitName) -> bool:
-        """Whether an instance that is not up may come up without a further word."""
+        """Whether an instance that is not up may come up without a new request."""
         row, holders = self._view.row(unit), self._readiness.holders(unit)
         if not row.is_due or self.has_propagated_stop(unit) or self._is_unsatisfiable(unit):
             return False
         return self._may_add_instance(row, holders)
 
     def _may_add_instance(self, row: Row, holders: tuple[NodeName, ...]) -> bool:
-        """Whether an instance may come up beside those that are, if nothing holds the unit back."""
+        """Whether placement allows an instance in addition to those on ``holders``."""
         if row.spec is None:
             return False
         if row.spec.instances is None:
@@ -265,7 +267,7 @@ class StartCheck:
         )
 
     def _is_unsatisfiable(self, unit: UnitName, visited: tuple[UnitName, ...] = ()) -> bool:
-        """Whether something that the unit requires will not come up: nobody waits for it then."""
+        """Whether a requirement of the unit will not come up. Other units then do not wait for the unit."""
         spec = self._view.spec(unit)
         if spec is None:
             return False
@@ -293,7 +295,7 @@ class StartCheck:
         return bool(spec.requires_any) and all(map(is_unavailable, spec.requires_any))
 
     def _lacks_local_provider(self, unit: UnitName, spec: UnitSpec) -> bool:
-        """Whether a unit that nobody moves, or can, is where what it needs is not, and will not be."""
+        """Whether a unit that will not be moved lacks a provider, and no further instance will come up."""
         row = self._view.row(unit)
         is_placed = bool(spec.colocate_with and row.grants)
         if not row.is_left_alone and not (is_placed and all(self.eligibility.refusals(unit).values())):
@@ -306,7 +308,7 @@ class StartCheck:
         )
 
     def _has_node(self, unit: UnitName) -> bool:
-        """Whether some node runs, starts or might be given the unit."""
+        """Whether some node runs the unit, is starting it, or is eligible for it."""
         row = self._view.row(unit)
         if row.spec is None:
             return True
@@ -314,12 +316,16 @@ class StartCheck:
             return self.eligibility.may_start_elsewhere(row, row.spec)
         return bool(row.grants) or not all(self.eligibility.refusals(unit).values())
 
-    # What becomes of it?
+    # The outlook of a start in the cluster
 
     def evaluate(
         self, unit: UnitName, path: tuple[UnitName, ...] = (), *, overruled: int = 0
     ) -> CheckResult:
-        """Say what a wanted unit's start has before it; a stop in the entry ``overruled`` does not count."""
+        """Return the outlook of a wanted unit's start.
+
+        ``path`` lists the dependents that are being evaluated, to detect cycles. A stop request with the log
+        index ``overruled`` is ignored.
+        """
         holders = self._readiness.holders(unit)
         if holders:
             return CheckResult(Outlook.UP, f"{unit} runs on {', '.join(holders)}")
@@ -343,11 +349,11 @@ class StartCheck:
         )
 
     def blocker(self, unit: UnitName) -> CheckResult | None:
-        """Say what the start of a unit that runs has before it: what that requires may have ended."""
+        """Return the result for a provider or ordering that blocks a start of a running unit, or None."""
         return self._providers(unit, ())
 
     def _precondition(self, unit: UnitName) -> CheckResult | None:
-        """Say what others have to do before a unit can start, though it does not start them."""
+        """Return the result for a missing requisite, a propagated stop, a conflict or a start lock."""
         spec, cause = self._view.spec(unit), self._view.stopped_with(unit)
         lacking = self._missing_requisite(spec) if spec is not None else None
         if lacking is not None:
@@ -370,7 +376,7 @@ class StartCheck:
         return None
 
     def _missing_requisite(self, spec: UnitSpec) -> UnitName | None:
-        """Name a unit that would have to run already, and does not."""
+        """Return a Requisite= unit that is neither up nor wanted, or None."""
         return next(
             (name for name in spec.requisite
              if not self._readiness.is_up(name) and not self._view.row(name).is_wanted), None
@@ -409,7 +415,10 @@ class StartCheck:
         return None
 
     def _evaluate_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult:
-        """Say what becomes of a provider for a unit to which what it has done so far is of no use."""
+        """Evaluate a provider whose completed run does not satisfy the dependent.
+
+        If the provider has completed and will not run again, the result is UNSATISFIABLE.
+        """
         result = self.evaluate(unit, path)
         has_finished = result.outlook is Outlook.WAITING and self._view.row(unit).is_done
         return (
@@ -419,7 +428,7 @@ class StartCheck:
         )
 
     def _any_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
-        """Say what a unit waits for that needs one of several; nothing when one is up."""
+        """Return the result for RequiresAny=; None if the key is unset or a provider serves the unit."""
         spec = self._view.spec(unit)
         names = spec.requires_any if spec is not None else ()
         if not names or any(self._readiness.serves(name, spec) for name in names):
@@ -435,7 +444,7 @@ class StartCheck:
         return best.for_dependent(f"{unit} waits for one of {', '.join(names)}")
 
     def _colocation(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult | None:
-        """Say whom a unit that has no place yet waits for to have one."""
+        """Return the result for an unplaced unit that waits for a unit it is colocated with, or None."""
         row = self._view.row(unit)
         for name in row.spec.colocate_with if row.spec is not None and not row.grants else ():
             partner = self._view.row(name)
@@ -468,7 +477,7 @@ class StartCheck:
         return CheckResult(Outlook.WAITING, f"{unit} is being placed")
 
     def _unrequested(self, row: Row) -> CheckResult:
-        """Say what becomes of a unit without a wish; an instance may have run, and a gate have found it."""
+        """Return the result for a unit without a desired state. An instance may have run earlier."""
         unit = row.unit
         if self._view.is_exclusive(unit) or row.is_seen_alive or self._readiness.pending_states(unit):
             return CheckResult(Outlook.WAITING, f"nobody has asked for {unit} yet")
@@ -476,7 +485,7 @@ class StartCheck:
         return CheckResult(Outlook.WAITING, text, stalled=unit)
 
     def _per_node(self, row: Row, spec: UnitSpec) -> CheckResult:
-        """Say what becomes of a unit that needs no grant, and is up nowhere."""
+        """Return the result for a per-node unit that is not up on any node."""
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
         if not self.eligibility.may_run_on(row.reports, spec):
@@ -494,7 +503,7 @@ class StartCheck:
         )
 
     def is_stopped_by_a_dependency(self, unit: UnitName) -> bool:
-        """Whether a stop job of the unit follows from a provider, and thus is nobody's wish."""
+        """Whether a stop job of the unit was propagated from a provider, and so is not a stop request."""
         spec = self._view.spec(unit)
         is_bound = spec is not None and any(not self._readiness.is_up(name) for name in spec.binds_to)
         return (
@@ -502,7 +511,7 @@ class StartCheck:
         )
 
     def stops_with_provider(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
-        """Whether a provider that goes down takes the unit along, or a start that was there at ``since``."""
+        """Whether a provider's stop stops the unit, or may have canceled a start since ``since``."""
         spec = self._view.spec(unit)
         if spec is None:
             return False
@@ -511,11 +520,11 @@ class StartCheck:
         needed = spec.needed
         if not self._barriers.providers.isdisjoint(needed):
             return True
-        # Of a start that was called off there may be news when the provider is back; a stop asks at once.
+        # A canceled start may be reported after the provider has returned. A stop reaches the agent at once.
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
         if self._barriers.mirror_stops.expects_updates(late, since):
             return True
-        stopping = self._view.stopping_units  # an earlier agent may have begun this
+        stopping = self._view.stopping_units  # an earlier agent may have begun these stops
         return bool(stopping) and any(
             mirror_of(name) in stopping or bound_of(name) in stopping for name in needed
         )

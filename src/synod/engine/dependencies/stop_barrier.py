@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Barriers: a provider goes down only after what depends on it (safety rules 5.3 to 5.5).
+"""Stop barriers: a provider stops only after its dependents on all nodes (safety rules 5.3 to 5.5).
 
-The provider's side begins when the stop job of its hold asks, and ends with the reply. The dependents' side
-stops any mirror and, by the adopted specs, every dependent with a job of its own, because a masked or
-re-annotated unit has lost its edges; it answers when nothing of them runs. A node that cannot be reached is
-waited for: only the log's word that its dependents are gone counts, never its silence.
+The provider's node raises the barrier when the stop job of the hold sends its request, and replies when
+every node involved has answered. Each of those nodes serves the barrier: it stops the provider's targets and
+every dependent in the adopted specs, and answers when no dependent runs. Each dependent gets its own stop
+job, because PID 1 no longer knows the dependencies of a masked or re-annotated unit. An unreachable node is
+waited for until the log records that its dependents are gone; silence is never enough.
 
-What is PartOf= the provider goes down in the same way, unless the provider comes after it: then it is left
-for later. Its stop follows from the log (model.transaction); only a restart has to be passed on from here.
+A unit that is PartOf= the provider stops in the same way, unless the provider is ordered after it. In that
+case it stops later: its stop follows from the log (model.transaction), and only a restart is propagated
+here.
 """
 
 from collections.abc import Mapping
@@ -37,19 +39,19 @@ from synod.model.commands import Desired, NodeState
 from synod.model.unit_state import bound_of, hold_of, mirror_of
 
 REPEAT_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""Between repetitions of an unanswered barrier, which also gives the waiting hold more time."""
+"""The interval at which an unanswered barrier is resent and the hold's timeout is extended."""
 EXTENSION_USEC: Final = Usec(10 * USEC_PER_SEC)
-"""Time that a hold gets with each repetition while every node that is waited for can be reached."""
+"""The timeout extension that a hold gets with each resend, while all awaited nodes are reachable."""
 
 
 NOW: Final = Usec(0)
 NO_CLIENT: Final = -1
-"""In the place of a client: a unit without a hold, whose barrier nobody asks for."""
+"""The client number of a barrier that the agent raises itself, for a unit without a hold."""
 
 
 @dataclass(slots=True)
 class _RaisedBarrier:
-    """A barrier of a provider on this node."""
+    """The barrier of a provider that runs on this node."""
 
     barrier: int
     unit: UnitName
@@ -65,11 +67,11 @@ class _RaisedBarrier:
 
 @dataclass(slots=True)
 class _ServedBarrier:
-    """A peer's barrier that this node works on."""
+    """A barrier for which this node is stopping dependents. The peer may be this node."""
 
     peer: NodeName
     boot: str
-    """The peer's incarnation: with it goes the barrier."""
+    """The peer's incarnation. The barrier is dropped when the incarnation changes."""
     barrier: int
     unit: UnitName
     begun: Usec
@@ -79,7 +81,7 @@ class _ServedBarrier:
 
 
 class StopBarriers:
-    """Both sides of every barrier."""
+    """Raises the barriers of local providers, and serves the barriers of all nodes."""
 
     def __init__(self, view: NodeView, readiness: Readiness, log_core: LogCore) -> None:
         self._view = view
@@ -90,14 +92,14 @@ class StopBarriers:
         self._served: dict[tuple[NodeName, UnitName], _ServedBarrier] = {}
         self._stopped_by: Final[dict[UnitName, UnitName]] = {}
         self.stopped_by: Final[Mapping[UnitName, UnitName]] = self._stopped_by
-        """Units that went or go down, and because of whom; they come back with it (safety rule 6.4)."""
+        """Units stopped by propagation, each with the provider that it returns with (safety rule 6.4)."""
         self.mirror_stops: Final = MirrorStops(view)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
-        """Restarts that the restart of another unit asks for, which is named second."""
+        """Propagated restarts by job number: the restarted unit, and the unit whose restart caused it."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When the next repetition is due."""
+        """When the next unanswered barrier is resent; None if there is none."""
         if not self._raised:
             return None
         return min(
@@ -110,19 +112,19 @@ class StopBarriers:
         return frozenset([*self._raised, *(served.unit for served in self._served.values())])
 
     def is_raised(self, unit: UnitName) -> bool:
-        """Whether a provider on this node is about to go down."""
+        """Whether a local provider has a barrier, answered or not."""
         return unit in self._raised
 
     def is_awaited(self, unit: UnitName) -> bool:
-        """Whether a unit's barrier is raised, and something has yet to go down for it."""
+        """Whether a unit's barrier is raised and still waits for dependents."""
         return unit in self._raised and not self._raised[unit].is_answered
 
     def is_for_a_restart(self, unit: UnitName) -> bool:
-        """Whether a unit's barrier is raised, and not for a stop."""
+        """Whether a unit's barrier is raised for a restart."""
         return unit in self._raised and self._raised[unit].is_restart
 
     def is_served(self, unit: UnitName) -> bool:
-        """Whether this node is stopping what depends on a provider."""
+        """Whether this node is stopping the dependents of a provider."""
         return any(served.unit == unit for served in self._served.values())
 
     def note_stopped_by(self, unit: UnitName, provider: UnitName) -> None:
@@ -136,10 +138,10 @@ class StopBarriers:
     # The provider's side
 
     def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:
-        """Begin the barrier of a unit of this node, for the hold that asks.
+        """Raise the barrier of a local unit, and withdraw its export. ``client`` receives the reply.
 
-        What the node knows of the hold is not older than the question (requests.HoldRequest): that it is up
-        means, from now on, that it is up again.
+        The observed state of the hold is at least as recent as the request (requests.HoldRequest). So if the
+        hold is observed up from now on, it has been started again.
         """
         known = self._raised.get(unit)
         if known is not None:
@@ -155,10 +157,11 @@ class StopBarriers:
         self._send_requests(self._raised[unit])
 
     def is_clear(self, unit: UnitName) -> bool:
-        """Whether a unit may get a stop job: its hold will ask, or its dependents are down already.
+        """Whether a unit may get a stop job now. Raises its barrier if no hold will do so.
 
-        There is no hold for a start whose gate was closed again before it was over; and without its
-        annotation a unit does not wait for the one that it has.
+        The job is allowed if the hold is up or the dependents are already down. A unit has no hold if its
+        gate closed before its start finished. A unit that has lost its annotation no longer waits for its
+        hold.
         """
         is_forgotten = self._view.are_units_read and unit not in self._view.specs
         if self._view.observed(hold_of(unit)).is_up and not is_forgotten:
@@ -183,14 +186,15 @@ class StopBarriers:
     def _missing(self, raised: _RaisedBarrier) -> list[NodeName]:
         missing = [node for node in self._nodes_to_ask(raised) if node not in raised.done]
         if self._view.must_stop_for_lease(raised.unit):
-            # The lease is running out: who cannot be reached cannot be waited for (safety rule 3.2).
+            # The lease is expiring, so unreachable nodes cannot be waited for (safety rule 3.2).
             return list(filter(self._view.is_reachable, missing))
         return missing
 
     def _nodes_to_ask(self, raised: _RaisedBarrier) -> list[NodeName]:
-        """List the nodes that may run something which depends on the unit.
+        """List the nodes that may run a dependent of the unit, or a unit ordered after it.
 
-        The log may be ahead of what this node has heard of it: who has such a unit is asked as well.
+        This node's copy of the log may be behind, so a node that only has a dependent's annotation may be
+        included.
         """
         state, nodes = self._view.state, dict[NodeName, None]()
         restarted = deferred_stops(self._view, raised.unit) if raised.is_restart else ()
@@ -207,16 +211,17 @@ class StopBarriers:
                 )
         if not self._view.must_stop_for_lease(
             raised.unit
-        ):  # what is left of the lease is not spent on mere order
+        ):  # the rest of the lease is not spent on ordering alone
             nodes |= dict.fromkeys(reachable_hosts(self._view, self._readiness, raised.ordered_after))
         nodes |= {self._view.me: None}
         return [node for node in nodes if node in state.nodes]
 
     def _may_be_ahead(self, raised: _RaisedBarrier, node: NodeName) -> bool:
-        """Whether a node may have been given something since this one last heard of the log.
+        """Whether a node may hold a grant that this node has not applied yet.
 
-        Who can be reached says so at once. Who cannot is waited for until the log has spoken since: a node
-        that is cut off from it notices within the longest time between elections.
+        A connected node is asked, since it answers at once. An online node that is not connected is waited
+        for during the maximum election timeout, which is how long this node needs to notice that it has lost
+        the quorum, and after that for as long as it has no quorum.
         """
         if self._view.now < raised.begun + self._log_core.timing.election_max:
             return node in self._view.connected or self._is_online(node)
@@ -226,7 +231,7 @@ class StopBarriers:
         return self._view.state.nodes[node].state is NodeState.ONLINE
 
     def _dependents(self, unit: UnitName) -> list[UnitName]:
-        """List what has to be down before the unit: what goes with it, or comes after it and stops too."""
+        """List the units that must stop first: propagated stops, and later units that also stop."""
         propagated = propagated_stops(self._view, unit)
         later = [
             name
@@ -237,31 +242,32 @@ class StopBarriers:
         return [*propagated, *later]
 
     def _is_restarted_by(self, unit: UnitName, name: UnitName) -> bool:
-        """Whether one unit restarts because of another one, as the node of either knows."""
+        """Whether ``unit`` restarts because ``name`` does, as known on the node of either unit."""
         is_cause = self.is_for_a_restart(name) and unit in deferred_stops(self._view, name)
         return is_cause or (unit, name) in self._restarts.values()
 
     def resend_to(self, peer: NodeName) -> None:
-        """Ask a peer again that can answer from now on."""
+        """Resend the unanswered barriers to a peer that has just announced itself."""
         for raised in self._raised.values():
             if not raised.is_answered and peer in self._missing(raised):
                 self._view.outbox.send(peer, _message_of(raised))
 
     def receive_done(self, peer: NodeName, message: BarrierDone) -> None:
-        """Take a dependents' side's answer."""
+        """Record a node's answer to a barrier."""
         raised = self._raised.get(message.unit)
         if raised is not None and raised.barrier == message.barrier:
             raised.done[peer] = None
             self._progress(raised)
 
     def _progress(self, raised: _RaisedBarrier) -> None:
-        # Whether other instances carry the dependents is decided where those run: there the barriers of two
-        # instances that stop at once come one after the other.
+        # Each dependent's node decides whether other instances still serve it. That node sees the barriers
+        # of two instances that stop at the same time one after the other.
         raised.missing = [] if raised.is_answered else self._missing(raised)
         if raised.is_answered or raised.missing:
             return
         if self._remaining(raised.unit):
-            # What carried them is gone since this node answered, and mirrors rest while a barrier is raised.
+            # The alternative provider has gone since this node answered, and Mirrors does not act during a
+            # barrier. So serve the barrier again.
             raised.done.pop(self._view.me, None)
             self._send_requests(raised)
         else:
@@ -273,7 +279,7 @@ class StopBarriers:
                 self._view.outbox.put(Reply(client=raised.client, status=ExitStatus.SUCCESS))
 
     def abandon(self, client: int) -> UnitName | None:
-        """Name the unit whose hold hung up before its barrier was done, and let it go."""
+        """Give up the unanswered barrier of a hold that disconnected. Return its unit, or None."""
         for unit, raised in self._raised.items():
             if raised.client == client and not raised.is_answered:
                 raised.is_answered = True
@@ -282,14 +288,14 @@ class StopBarriers:
         return None
 
     def lower(self, unit: UnitName) -> None:
-        """End the barrier of a unit: it is down, or it came up again."""
+        """Remove an answered barrier, because its unit is down or up again."""
         raised = self._raised.get(unit)
         if raised is not None and raised.is_answered:
             del self._raised[unit]
             self._view.outbox.enqueue([unit])
 
     def tick(self) -> None:
-        """Repeat what is unanswered: messages are lost with streams."""
+        """Resend the unanswered barriers, because a stream reset loses messages."""
         for raised in list(self._raised.values()):
             if not raised.is_answered and raised.repeat_at <= self._view.now:
                 self._send_requests(raised)
@@ -297,11 +303,11 @@ class StopBarriers:
     # The dependents' side
 
     def serve(self, peer: NodeName, message: Barrier) -> None:
-        """Stop what depends on a peer's provider."""
+        """Stop the local dependents of a peer's provider, and answer when they are down."""
         key = (peer, message.unit)
         known = self._served.get(key)
         if known is not None and known.barrier == message.barrier:
-            return self._serve_further(known)  # what ran on after a stop job may be due for the next one
+            return self._serve_further(known)  # a unit that survived its stop job may need another
         self._readiness.retract(peer, message.unit)
         view, later = self._view, ordered_after(self._view, message.unit)
         served = self._served[key] = _ServedBarrier(
@@ -311,11 +317,11 @@ class StopBarriers:
         keeps_targets = (message.is_restart or is_back_soon) and self.mirror_stops.would_cancel(
             message.unit, propagated
         )
-        # The mirrors first: by their stop jobs an agent that is started anew can tell whose stop this is.
+        # Stop the targets first: their stop jobs show a restarted agent why the dependents are stopping.
         for target in map(
             view.observed, () if keeps_targets else (bound_of(message.unit), mirror_of(message.unit))
         ):
-            # One that waits to come up is left: with it PID 1 would cancel all starts that wait for it.
+            # Skip a target that waits to start: PID 1 would cancel every start that waits for it.
             is_waiting = target.is_down and target.job == "start"
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[self.mirror_stops.stop(message.unit, target.unit, self._stop_done)] = None
@@ -340,14 +346,14 @@ class StopBarriers:
                 self._serve_further(served)
 
     def advance_served(self) -> None:
-        """Look again whether the dependents are gone, or can stay."""
+        """Advance every served barrier: its dependents may be down by now, or have another provider."""
         for served in list(self._served.values()):
             self._serve_further(served)
 
     def _serve_further(self, served: _ServedBarrier) -> None:
         view = self._view
         if served.jobs or self._served.get((served.peer, served.unit)) is not served:
-            return  # the end of one barrier may have ended the next of a caller's list
+            return  # finishing one barrier may have finished the next in the caller's list
         remaining = self._remaining(served.unit)
         if remaining:
             self._stop_again(served, remaining)
@@ -373,15 +379,15 @@ class StopBarriers:
         return has_alternative(self._view, self._readiness, unit, provider)
 
     def _remaining(self, provider: UnitName) -> list[UnitName]:
-        """List what has yet to go down here before a provider may."""
+        """List the local units that must still stop before the provider may."""
         blocking = (name for name in self._dependents(provider) if self._is_in_the_way(provider, name))
         return [name for name in blocking if not self._has_alternative(name, provider)]
 
     def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
-        """Whether something of a dependent runs that has to be down first.
+        """Whether a dependent still runs and must stop before the provider.
 
-        One that is being started waits at its closed gate. One that only comes after the provider matters
-        while it is on its way down itself.
+        A dependent that is down with a start job waits at its closed gate. A unit that is only ordered after
+        the provider counts while it is stopping or holds a grant here.
         """
         observed = self._view.observed(unit)
         if observed.is_down and not observed.is_populated and observed.job in ("", "start"):
@@ -394,7 +400,7 @@ class StopBarriers:
         )
 
     def _stop_again(self, served: _ServedBarrier, units: list[UnitName]) -> None:
-        """Repeat the stop of dependents whose stop job failed, or was cancelled by somebody's start job."""
+        """Stop the dependents again whose stop job failed or was canceled by a start job."""
         propagated = propagated_stops(self._view, served.unit)
         for name in units:
             observed = self._view.observed(name)
@@ -405,30 +411,32 @@ class StopBarriers:
                 and raised.client != NO_CLIENT
                 and bool(observed.job or not raised.is_answered)
             )
-            is_ours = name in propagated or self._view.is_shutting_down  # then the keeper makes no jobs
+            is_ours = (
+                name in propagated or self._view.is_shutting_down
+            )  # the controller is idle in a shutdown
             needs_stop = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
             if needs_stop and not observed.is_unclear and self._may_stop(name):
                 self.note_stopped_by(name, served.unit)
                 served.jobs[self._view.jobs.stop(name, self._stop_done)] = None
 
     def _may_stop(self, unit: UnitName) -> bool:
-        """Whether what depends on a dependent is asked: what ran on after a stop has no hold that would."""
+        """Whether a dependent may get a stop job. After surviving a stop it has no hold to ask."""
         return not self._view.observed(unit).is_up or self.is_clear(unit)
 
     def _is_stopping_first(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a unit goes down already, by a job of its own, and the provider goes with it."""
+        """Whether ``unit`` already has its own barrier, and its stop propagates to the provider."""
         edges = self._view.state.edges
         return self.is_raised(unit) and any(
             provider in index.get(unit, {}) for index in (edges.stopped_with, edges.needed_by)
         )
 
     def _restart_deferred(self, unit: UnitName) -> None:
-        """Restart what is PartOf= a unit that comes after it: it stops after that, and starts before it."""
+        """Restart the parts that this unit depends on. They stop after it and start before it."""
         for name in deferred_stops(self._view, unit):
-            # In the place of a stop job a restart would not wait for the hold, and its barrier.
+            # A restart that replaced a stop job would not wait for the hold and its barrier.
             if self._view.observed(name).is_up and not self._view.jobs.is_being_stopped(name):
                 self._restarts[self._view.jobs.run("restart", name, self._restart_done)] = (name, unit)
-                # Told before the answer to the barrier: the provider waits for it from now on.
+                # Withdraw the export before answering the barrier, so that the provider waits for this unit.
                 if self._readiness.exported(name):
                     grant = self._view.grant(name)
                     epoch = grant.epoch if grant is not None else EPOCH_NONE
@@ -439,17 +447,17 @@ class StopBarriers:
         self._view.outbox.enqueue([unit])
 
     def is_restarted(self, unit: UnitName) -> bool:
-        """Whether a unit restarts because of one that comes after it."""
+        """Whether a unit has a restart job that was propagated from a unit ordered after it."""
         return any(unit == name for name, _ in self._restarts.values())
 
-    # Together
+    # Both sides
 
     def recheck(self) -> None:
-        """Look again at what is unanswered: the log may say that no answer comes, or that nobody waits."""
+        """Recheck the barriers: the log may show that an awaited node or a requesting peer is gone."""
         connected = {
             self._view.me,
             *self._view.connected,
-        }  # these will answer; and hundreds may wait for them
+        }  # these will answer; skipping them keeps this cheap
         for raised in [
             raised
             for raised in self._raised.values()

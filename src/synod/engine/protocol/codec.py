@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The messages between agents and their bytes.
+"""Encodes and decodes the messages between agents.
 
-Tags are the protocol: a tag is never used again, new fields go last with a default (architecture,
-decision 16).
+The tags are part of the wire protocol. A tag is never reused, and a new field goes last and has a default
+(architecture, decision 16).
 """
 
 from typing import Final
@@ -57,7 +57,7 @@ def encode_message(message: _Message) -> bytes:
 
 
 def decode_message(data: bytes) -> _Message:
-    """Read a message from a peer; raise MalformedError for anything else."""
+    """Decode a message from a peer. Raise MalformedError if the bytes are not a valid message."""
     message = _CODEC.decode(data)
     if not isinstance(message, _Message):
         raise MalformedError(f"a {type(message).__name__} is no message")

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Everything a node can ask its host for.
+"""Effects: the actions that a node requests from its host.
 
-The host carries effects out in the order in which they came. File effects and sends take place at once;
-Persist is answered by Persisted or PersistFailed, Ask by Answered, jobs by JobDone, whenever they are done.
+The host executes effects in order. File effects and sends happen at once. The others complete later with an
+event: Persist with Persisted or PersistFailed, Ask with Answered, RunJob with JobDone.
 """
 
 from dataclasses import dataclass, field
@@ -27,7 +27,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Connect:
-    """Keep a stream to a member of the cluster; accept its streams with this certificate only."""
+    """Maintain a stream to a cluster member, and accept its streams only with this certificate."""
 
     peer: NodeName
     address: str
@@ -37,7 +37,7 @@ class Connect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disconnect:
-    """Drop the streams of a node that is no member any more."""
+    """Close the streams of a node that is no longer a member."""
 
     peer: NodeName
 
@@ -53,9 +53,10 @@ class RunJob:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prepare:
-    """Have PID 1 read the files of a unit that is to start here as soon as something else is up.
+    """Make PID 1 load the files of a unit that will start here as soon as another unit is up.
 
-    That takes 10 to 100 ms in a chain, which the start would otherwise be late by. Nothing hangs on it.
+    Loading takes 10 to 100 ms in a dependency chain and would otherwise delay the start. This is only an
+    optimization.
     """
 
     unit: UnitName
@@ -63,7 +64,7 @@ class Prepare:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RefreshUnit:
-    """Read a unit, after the effects before this one and in order with its news; Looked follows."""
+    """Read a unit's state after all earlier effects; UnitRefreshed follows, in order with other updates."""
 
     refresh_id: int
     unit: UnitName
@@ -77,7 +78,7 @@ class WriteGrant:
     instance: int
     epoch: Epoch
     source: str = ""
-    """The node on which it runs until it is up here, if it relieves an instance."""
+    """If this instance replaces another, the node on which that instance runs until this instance is up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,35 +90,35 @@ class RemoveGrant:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteUp:
-    """Let waiters for this provider be skipped."""
+    """Create a provider's up file, so that PID 1 skips its awaits."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveUp:
-    """Let the next start that needs this provider wait for it."""
+    """Remove a provider's up file, so that the next start that needs the provider waits for it."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkStop:
-    """Remember, over a restart of the agent, that the stop job that follows is the cluster's own."""
+    """Record, across agent restarts, that the unit's next stop job comes from the cluster."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnmarkStop:
-    """Take the next stop job of this unit for somebody's wish again."""
+    """Remove the stop mark, so that the unit's next stop job counts as a stop request again."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteSavedState:
-    """Remember something of a unit, over a restart of the agent."""
+    """Save the state of a unit across agent restarts."""
 
     unit: UnitName
     saved_state: SavedState
@@ -125,17 +126,17 @@ class WriteSavedState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteLease:
-    """Let exclusive units start on this node at all."""
+    """Allow exclusive units to start on this node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveLease:
-    """Let no exclusive unit start on this node."""
+    """Prevent all exclusive units from starting on this node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reply:
-    """Answer a client: exit status and a line of text, which may be empty."""
+    """Reply to a client with an exit status and a line of text, which may be empty."""
 
     client: int
     status: ExitStatus
@@ -144,20 +145,20 @@ class Reply:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TurnAway:
-    """Tell whatever has triggered the start of a unit here that it gets none, and why.
+    """Reject the activation that triggered a unit's start on this node, and give the reason.
 
-    A socket would ask again at once, and without end; a caller on the message bus would wait in vain.
+    Otherwise a socket would trigger the start again endlessly, and a D-Bus caller would wait in vain.
     """
 
     unit: UnitName
     text: str
     is_elsewhere: bool = False
-    """Whether it runs on another node; else it runs nowhere."""
+    """True if the unit runs on another node, False if it does not run at all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShowStatus:
-    """Tell a waiting client what it waits for."""
+    """Show a waiting client what it waits for."""
 
     client: int
     text: str
@@ -165,7 +166,7 @@ class ShowStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Extend:
-    """Give a waiting hold more time: there is progress."""
+    """Extend the timeout of a waiting hold, because its barrier is making progress."""
 
     client: int
     span: Usec
@@ -173,7 +174,7 @@ class Extend:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """One journal record; ``unit`` puts it into that unit's own log."""
+    """Write a journal record. With ``unit`` it also appears in that unit's journal."""
 
     message_id: MessageId
     priority: int
@@ -183,21 +184,21 @@ class Report:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PingWatchdog:
-    """Put off the reset of this machine to ``until``, and no further: its lease was renewed."""
+    """Postpone the watchdog reset of this machine to ``until``, because the lease was renewed."""
 
     until: Usec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteIncarnation:
-    """Remember, until the next boot, which incarnation this node is."""
+    """Save this node's incarnation until the next boot."""
 
     boot: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fence:
-    """Switch a node off by a fence device; FenceReported follows."""
+    """Power off a node with a fence device; FenceReported follows."""
 
     order: int
     target: NodeName
@@ -205,22 +206,22 @@ class Fence:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Left:
-    """This node is a member no more: forget the log and the keys."""
+    """This node is no longer a member: delete the log and the keys."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogClosed:
-    """The log ended with the entry at ``index``, and a new one begins there with this state.
+    """The log ended with the entry at ``index``, and a new log begins there with this state.
 
-    The same on all nodes, as far as it matters.
+    The effect is equivalent on all nodes.
     """
 
     successor: str
-    """Who keeps the new one, as in synod.conf(5)."""
+    """The backend of the new log, in the syntax of synod.conf(5)."""
     index: Index
     term: Term
     voters: tuple[NodeName, ...]
-    """Who is to vote on it, if the nodes keep it."""
+    """The voters of the new log, if the nodes store it themselves."""
     state: bytes = field(repr=False)
 
 

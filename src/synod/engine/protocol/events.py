@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Everything that can happen to a node."""
+"""Events: the inputs of a node's state machine."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -16,12 +16,12 @@ from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
 _FOR_THE_LOG: Final = Message | LeaseRequest
-"""A request for a lease only asks the log whether this node leads."""
+"""Messages that only the log handles. A lease request just asks the log whether this node leads."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
-    """The deadline came."""
+    """The node's deadline was reached."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,12 +45,12 @@ class PeerLost:
 
     peer: NodeName
     is_silent: bool = False
-    """Whether nothing came any more, instead of a word that the stream is over."""
+    """True after a heartbeat timeout, False if the stream was closed or reset."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatusChanged:
-    """What gossip thinks of a peer changed: an opinion of several nodes, never a proof."""
+    """A peer's gossip status changed. The status is the opinion of several nodes, never a proof."""
 
     peer: NodeName
     status: Status
@@ -59,14 +59,14 @@ class PeerStatusChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerAnsweredProbe:
-    """A peer whose stream is lost answered a datagram that was sent since, itself or by way of another."""
+    """A peer answered a probe, directly or through another node, that was sent after its stream was lost."""
 
     peer: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerFacts:
-    """What a node says of itself by gossip, all of it; what the log says of nodes is another matter."""
+    """All attributes that a node publishes by gossip. They are separate from its attributes in the log."""
 
     peer: NodeName
     facts: Attributes
@@ -74,14 +74,14 @@ class PeerFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStalled:
-    """This node did not run when it should have; whom it missed meanwhile may be well."""
+    """This node did not run for ``span``, so the peers that timed out meanwhile may be healthy."""
 
     span: Usec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OwnLinkChanged:
-    """The link over which this node is reached went down or came up."""
+    """This node's own network link went down or came up."""
 
     is_up: bool
 
@@ -102,7 +102,7 @@ class SnapshotPersisted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PersistFailed:
-    """A Persist effect could not be made durable; the text says why."""
+    """A Persist effect could not be made durable; ``reason`` explains why."""
 
     seq: int
     reason: str
@@ -117,7 +117,7 @@ class UnitObserved:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitRefreshed:
-    """A unit as it was read after a Look effect."""
+    """The state of a unit, read for the RefreshUnit effect with the same ``refresh_id``."""
 
     refresh_id: int
     unit: LocalUnit
@@ -125,10 +125,13 @@ class UnitRefreshed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobDone:
-    """A job that the node asked for ended, with the unit as it is afterwards.
+    """A job that this node requested has ended. ``unit`` is the unit's state afterwards.
 
-    ``result`` is a job result of systemd, or ``error`` with the reason in ``text`` when there was no job,
-    ``missed`` when there was one and its end was not seen, ``unknown`` when PID 1 may never have taken it.
+    ``result`` is a systemd job result, or one of:
+
+    - ``error``: no job was created, and ``text`` has the reason.
+    - ``missed``: the job existed, but its end was not observed.
+    - ``unknown``: PID 1 may never have received the request.
     """
 
     job: int
@@ -139,16 +142,16 @@ class JobDone:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateQueued:
-    """PID 1 has a new job for the gate of a unit, most likely for its start; the signal does not say."""
+    """PID 1 queued a job for a unit's gate. It is most likely a start job, but the signal has no type."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobDropped:
-    """A unit's job was cancelled, or took longer than its JobTimeoutSec=, whoever had asked for it.
+    """A unit's job, from any client, was canceled or exceeded JobTimeoutSec= (``is_late``).
 
-    What had begun goes on.
+    A start or stop that had already begun continues.
     """
 
     unit: UnitName
@@ -165,21 +168,21 @@ class SpecsLoaded:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Forged:
-    """Somebody else has written one of the agent's own files; that was undone, as the text says."""
+    """Another process changed one of the agent's files. The change was undone, as ``text`` describes."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DevicesLoaded:
-    """The nodes that this one could fence, after start and whenever that changes."""
+    """The nodes that this node can fence, sent at startup and after every change."""
 
     targets: tuple[NodeName, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FenceReported:
-    """A Fence effect ended; only ``is_confirmed`` says that the node is off."""
+    """A Fence effect ended. Only ``is_confirmed`` proves that the node is off."""
 
     order: int
     is_confirmed: bool
@@ -198,7 +201,7 @@ class ShutdownBegun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequestReceived:
-    """A local client asks; it is answered by exactly one Reply with its number."""
+    """A request from a local client. It gets exactly one Reply with the same client number."""
 
     client: int
     request: Request
@@ -206,7 +209,7 @@ class RequestReceived:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientGone:
-    """The client hung up before it was answered."""
+    """The client disconnected before it received a reply."""
 
     client: int
 
@@ -242,7 +245,7 @@ Event = (
 
 
 def is_for_the_log(event: Event) -> bool:
-    """Whether an event is news to the parts of a node only by what the log, or the time, makes of it."""
+    """Whether an event affects the components only through the log's output or the passing of time."""
     if isinstance(event, Received):
         return isinstance(event.message, _FOR_THE_LOG)
     return isinstance(event, Tick | Persisted)

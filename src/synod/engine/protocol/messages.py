@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What agents tell each other directly: readiness, barriers and orders (safety section 5).
+"""Messages between agents: readiness, barriers, remote jobs, leases and fencing (safety section 5).
 
-None of it is a decision. Readiness travels past the ordered log, so that no commit lies between a provider's
-being up and its dependent's start; the log hears of it afterwards.
+These messages do not change the replicated state. Readiness bypasses the log, so that a dependent can start
+without waiting for a commit; the provider's state is reported to the log afterwards.
 """
 
 from dataclasses import dataclass
@@ -20,14 +20,17 @@ class Export:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Announce:
-    """All that the sender exports: its first message by a new way, replacing what was known."""
+    """All exports of the sender. It is the first message on a new route and replaces the known exports."""
 
     boot: str
     agent: int
-    """Incarnation of the agent: grows with every restart within one boot."""
+    """The number of the sender's agent, which increases with every agent restart within one boot."""
     exports: tuple[Export, ...]
     sequence: int = 0
-    """Of the last change in it, since a detour may take longer, and 1 before any; 0: an older version."""
+    """The sequence number of the last change included, because a relayed message may arrive late.
+
+    It is 1 before the first change, and 0 if the sender is an older version.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,23 +44,23 @@ class Ready:
     epoch: Epoch
     is_up: bool
     is_stopping: bool
-    """Whether it goes down by a stop or restart job, which Requires= dependents follow; else it crashed."""
+    """True for a stop or restart job, which propagates to Requires= dependents; False for a crash."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Barrier:
-    """The sender is about to stop a provider: stop what depends on it, then answer."""
+    """The sender is about to stop a provider. The receiver stops its dependents and sends BarrierDone."""
 
     barrier: int
     unit: UnitName
     epoch: Epoch
     is_restart: bool = False
-    """Whether the same job starts it again."""
+    """Whether the same job starts the provider again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BarrierDone:
-    """Nothing that depends on the provider runs here any more."""
+    """No dependent of the provider runs on the sender any more."""
 
     barrier: int
     unit: UnitName
@@ -74,7 +77,7 @@ class RemoteJob:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteJobDone:
-    """What became of an order: a job result of systemd, or why there was no job."""
+    """The outcome of a RemoteJob: a systemd job result, or the reason why no job was created."""
 
     order: int
     result: str
@@ -82,7 +85,7 @@ class RemoteJobDone:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrefetchHint:
-    """The receiver is likely to be granted a unit in a moment; a hint, which may be lost or wrong."""
+    """The receiver will probably be granted a unit soon. The hint may be lost or wrong."""
 
     unit: UnitName
 
@@ -93,21 +96,21 @@ class LeaseRequest:
 
     nonce: int
     can_wait: bool = False
-    """Whether it is a renewal in its turn, for which no start waits."""
+    """True for a scheduled renewal, which no start is waiting for."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseReply:
-    """A majority has followed the sender since the request came."""
+    """A majority has confirmed the sender as leader since the request arrived."""
 
     nonce: int
     again_usec: int = 0
-    """In how much time to ask, so as to share the sender's next confirmation; 0: whenever it is due."""
+    """The delay after which a request would share the sender's next confirmation; 0 for no preference."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reachability:
-    """Whether the sender hears a node: the leader believes no silence that somebody contradicts."""
+    """Whether the sender is connected to a node. The leader ignores a timeout that a peer contradicts."""
 
     node: NodeName
     is_heard: bool
@@ -124,7 +127,7 @@ class FenceOrder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FenceDone:
-    """What came of it; only ``is_confirmed`` proves anything."""
+    """The outcome of a FenceOrder. Only ``is_confirmed`` proves that the target is off."""
 
     order: int
     target: NodeName
@@ -134,15 +137,15 @@ class FenceDone:
 
 
 Passable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone
-"""What may go by way of another node."""
+"""The messages that may be relayed through another node."""
 Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone
-"""What a takeover hangs on."""
+"""The messages that a takeover depends on."""
 Direct = Passable | Safety | PrefetchHint
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relay:
-    """A message for a node to which the sender has no stream, by way of one that both have."""
+    """A message to a node that the sender has no stream to, relayed by a peer that is connected to both."""
 
     source: NodeName
     target: NodeName

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What local clients ask of the agent: the waiters of the template units, and synodctl."""
+"""Requests from local clients to the agent: the waiters of the template units, and synodctl."""
 
 from dataclasses import dataclass
 
@@ -10,9 +10,9 @@ from synod.model.commands import RequestedRole, TicketVerb
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateRequest:
-    """synod-gate@: may the unit start here? Else start it where it belongs, and wait.
+    """From synod-gate@: open the gate if the unit may start here, or else start it elsewhere and wait.
 
-    ``job`` is the type of the unit's own job at this moment: a gate outlives the start that brought it.
+    ``job`` is the type of the unit's current job. A gate can outlive the start job that pulled it in.
     """
 
     unit: UnitName
@@ -21,43 +21,43 @@ class GateRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AwaitRequest:
-    """synod-await@: wait until the provider is up."""
+    """From synod-await@: wait until the provider is up."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HoldRequest:
-    """synod-hold@ stops: may the unit go down? ``job`` is the type of the unit's own job at this moment.
+    """From the stop of synod-hold@: wait until the unit may stop. ``job`` is the unit's current job type.
 
-    Whoever asks has told the node of the hold before, by a read that is not older than the question.
-    The stop of a masked unit says that it must not run on this node, and nothing of the other nodes.
+    Before the host passes this request on, it reports a state of the hold that is at least as recent as the
+    request. The stop of a masked unit applies to this node only.
     """
 
     unit: UnitName
     job: str
     is_masked: bool = False
     has_failed: bool = False
-    """Whether the unit is down already and is started again by its Restart=."""
+    """Whether the unit is already down and Restart= is starting it again."""
     since: Usec | None = None
     """When the hold began to stop, or a later time; None when that is not known."""
 
     @property
     def is_restart(self) -> bool:
-        """Whether the unit comes back by the same job: since systemd 254 Restart= makes it a start."""
+        """Whether the same job starts the unit again. Since systemd 254, Restart= uses a start job."""
         return self.job in ("restart", "try-restart") or (self.has_failed and self.job == "start")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PassReload:
-    """synod-hold@ is reloaded: its unit was, and so are others to be, wherever they run."""
+    """From the reload of synod-hold@: its unit was reloaded, so propagate the reload across the cluster."""
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaveForShutdown:
-    """synod-drain stops: this node is about to power off or reboot."""
+    """From the stop of synod-drain: this node is about to power off or reboot."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +86,7 @@ class KeepToken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Admit:
-    """A node spends a token."""
+    """A node redeems a token to join the cluster."""
 
     token: str
     secret_hash: bytes
@@ -99,7 +99,7 @@ class Admit:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartUnits:
-    """``synodctl start UNIT``; with ``is_waiting`` answered when it is up or cannot be."""
+    """``synodctl start UNIT``. With ``is_waiting`` the reply comes when the unit is up or cannot start."""
 
     unit: UnitName
     is_waiting: bool
@@ -107,7 +107,7 @@ class StartUnits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StopUnits:
-    """``synodctl stop UNIT``; with ``is_waiting`` answered when no instance runs."""
+    """``synodctl stop UNIT``. With ``is_waiting`` the reply comes when no instance runs."""
 
     unit: UnitName
     is_waiting: bool
@@ -146,9 +146,10 @@ class Adopt:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Leave:
-    """``synodctl leave``: stop this node's exclusive units and say goodbye.
+    """``synodctl leave``: stop this node's exclusive units and leave the cluster.
 
-    With force nobody is asked: for a node that the others have removed, or whose cluster is gone.
+    With ``is_forced`` the cluster is not consulted. This is for a node that the others have removed, or
+    whose cluster no longer exists.
     """
 
     is_forced: bool = False
@@ -163,14 +164,14 @@ class Remove:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfirmOff:
-    """``synodctl confirm-off NODE``: an administrator has seen that the machine is off."""
+    """``synodctl confirm-off NODE``: an administrator confirms that the machine is powered off."""
 
     node: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttributeRequest:
-    """``synodctl set-attribute NODE NAME VALUE``; an empty value takes the attribute away."""
+    """``synodctl set-attribute NODE NAME VALUE``; an empty value removes the attribute."""
 
     node: NodeName
     name: str
@@ -179,7 +180,7 @@ class AttributeRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TicketRequest:
-    """``synodctl ticket VERB NAME``, and when it was said, since 1970."""
+    """``synodctl ticket VERB NAME``. ``at_usec`` is the time of the command in microseconds since 1970."""
 
     ticket: str
     verb: TicketVerb
@@ -203,7 +204,7 @@ class PropertyRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveLog:
-    """``synodctl log migrate``: go on in a log that somebody else keeps; every node is ready for it."""
+    """``synodctl log migrate``: continue with the log backend ``successor``. Every node is ready for it."""
 
     successor: str
 
