@@ -57,7 +57,7 @@ def test_requisite_starts_nothing_and_fails_at_once() -> None:
     assert places(world) == ("", "")
     systemctl(world, "a", "start", "db")
     world.run(5 * SEC)
-    assert places(world) == ("a", ""), "a start that failed is no wish"
+    assert places(world) == ("a", ""), "a start that failed is not a request"
 
 
 def test_requisite_waits_for_a_starting_unit() -> None:
@@ -149,7 +149,7 @@ def test_a_unit_stopped_with_a_per_node_unit_returns_with_it() -> None:
     world = both(cluster(on("db", "a", instances=None), on("web", "b", stop_propagated_from="db")))
     world.run(SEC)
     world["a"].services.crash(u("db"))
-    becomes(world, lambda: where(world, "web") == "", "PID 1 takes along what hangs on a unit that fails")
+    becomes(world, lambda: where(world, "web") == "", "PID 1 stops the dependents of a unit that fails")
     world["b"].kill_agent()
     world.run(10 * SEC)
     assert where(world, "web") == "", "a new agent started it without its provider"

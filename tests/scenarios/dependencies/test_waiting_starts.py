@@ -208,7 +208,7 @@ def test_a_start_that_needs_no_grant_stops_a_conflicting_unit_that_is_only_wante
     assert systemctl(world, "b", "start", "db").status == 1
     assert row(world, "db").is_wanted, "it starts as soon as its node is back"
     assert systemctl(world, "b", "start", "web").status == 0
-    assert not row(world, "db").is_wanted, "the later word counts"
+    assert not row(world, "db").is_wanted, "the later request wins"
 
 
 def test_a_start_that_takes_too_long_is_a_failure_for_others() -> None:
