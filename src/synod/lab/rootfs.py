@@ -23,8 +23,8 @@ CACHE: Final = Path("/var/cache/synod-lab")
 
 _SYSTEM = ("systemd", "systemd-sysv", "dbus", "dbus-broker", "iproute2", "iputils-ping", "procps", "python3",
            "nftables")
-_DEPENDENCIES = ("python3-click", "python3-cryptography", "python3-dbus-fast", "python3-msgpack",
-                 "python3-pyroute2", "python3-pystemd")
+_DEPENDENCIES = ("python3-click", "python3-cryptography", "python3-dateutil", "python3-dbus-fast",
+                 "python3-h11", "python3-msgpack", "python3-pyroute2", "python3-pystemd", "python3-tabulate")
 """Of our own package: dpkg installs it without asking the network again."""
 
 # Nothing periodic may stir in a node, and no node may load modules into the host's kernel (on Debian 13
