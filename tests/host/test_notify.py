@@ -1,12 +1,33 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import asyncio
+import faulthandler
 import os
+import signal
 import socket
+import sys
 
 import pytest
 
-from synod.base.usec import Usec
 from synod.host.notify import Notifier
+
+
+@pytest.fixture
+def notifier(monkeypatch):
+    """Makes a Notifier in an environment with these variables and no others of systemd."""
+
+    def make(environ):
+        for name in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"):
+            monkeypatch.delenv(name, raising=False)
+        for name, value in environ.items():
+            monkeypatch.setenv(name, value)
+        return Notifier()
+
+    previous = signal.getsignal(signal.SIGALRM)
+    # A send that blocks holds the GIL: only faulthandler's own thread can end the test then.
+    faulthandler.dump_traceback_later(60, exit=True, file=sys.__stderr__)
+    yield make
+    faulthandler.cancel_dump_traceback_later()
+    signal.signal(signal.SIGALRM, previous)
 
 
 @pytest.fixture(params=["path", "abstract"])
@@ -22,43 +43,38 @@ def address(request, tmp_path):
         (lambda n: n.status("two\nlines"), "STATUS=two lines"),
         (lambda n: n.stopping(), "STOPPING=1"),
         (lambda n: n.watchdog(), "WATCHDOG=1"),
-        (lambda n: n.extend_timeout(Usec(5_000_000)), "EXTEND_TIMEOUT_USEC=5000000"),
-        (lambda n: n.main_pid(42), "MAINPID=42"),
     ],
 )
-def test_each_message_is_one_datagram(address, say, datagram):
+def test_each_message_is_one_datagram(notifier, address, say, datagram):
     kind, path = address
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(path if kind == "path" else "\0" + path)
         server.settimeout(5)
-        assert say(Notifier({"NOTIFY_SOCKET": path if kind == "path" else "@" + path})) is True
+        assert say(notifier({"NOTIFY_SOCKET": path if kind == "path" else "@" + path})) is True
         assert server.recv(4096).decode() == datagram
 
 
-@pytest.mark.parametrize("environ", [{}, {"NOTIFY_SOCKET": ""}, {"NOTIFY_SOCKET": "vsock:2:1"}])
-def test_nobody_listens_and_nothing_happens(environ):
-    notifier = Notifier(environ)
-    assert not notifier.is_enabled
-    assert notifier.ready() is False
+@pytest.mark.parametrize("environ", [{}, {"NOTIFY_SOCKET": ""}, {"NOTIFY_SOCKET": "no address"}])
+def test_nobody_listens_and_nothing_happens(notifier, environ):
+    assert notifier(environ).ready() is False
 
 
-async def test_what_finds_the_queue_full_is_sent_when_there_is_room(tmp_path):
+async def test_what_finds_the_queue_full_is_sent_when_there_is_room(notifier, tmp_path):
     path = str(tmp_path / "notify")
-    notifier = Notifier({"NOTIFY_SOCKET": path})
+    sender = notifier({"NOTIFY_SOCKET": path})
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as server:
         server.bind(path)
-        queued = next(count for count in range(100_000) if not notifier.watchdog())
-        notifier.ready("old")
-        notifier.status("new")
+        queued = next(count for count in range(100_000) if not sender.watchdog())
+        sender.ready("old")
+        sender.status("new")
         async with asyncio.timeout(5):
             said = [await asyncio.get_running_loop().sock_recv(server, 4096) for _ in range(queued + 1)]
     assert said[-1] == b"WATCHDOG=1\nREADY=1\nSTATUS=new"
 
 
-def test_a_socket_that_went_away_is_no_error(tmp_path):
-    notifier = Notifier({"NOTIFY_SOCKET": str(tmp_path / "none")})
-    assert notifier.is_enabled
-    assert notifier.watchdog() is False
+def test_a_socket_that_went_away_is_no_error(notifier, tmp_path, caplog):
+    assert notifier({"NOTIFY_SOCKET": str(tmp_path / "none")}).watchdog() is False
+    assert caplog.messages == ["Cannot notify the service manager, ignoring: No such file or directory"]
 
 
 @pytest.mark.parametrize(
@@ -72,5 +88,5 @@ def test_a_socket_that_went_away_is_no_error(tmp_path):
         ({"WATCHDOG_USEC": "soon"}, None),
     ],
 )
-def test_the_watchdog_is_ours_only_when_it_names_us(environ, expected):
-    assert Notifier(environ).watchdog_usec == expected
+def test_the_watchdog_is_ours_only_when_it_names_us(notifier, environ, expected):
+    assert notifier(environ).watchdog_usec == expected

@@ -1,77 +1,70 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Messages to the service manager about this process.
+"""Messages to the service manager: about this process, and keep-alive messages for another process.
 
-Without ``NOTIFY_SOCKET`` every method does nothing, so that a daemon run by hand behaves the same. It
-decides nothing: when the watchdog deserves a ping is the caller's judgement. Source: sd_notify(3),
-sd_watchdog_enabled(3).
+``Notifier`` sends through pystemd. Without ``NOTIFY_SOCKET`` it does nothing, so that a daemon run by hand
+behaves the same. The caller decides when the watchdog is pinged.
 
-Keep-alive messages to PID 1 on behalf of another process, and whether PID 1 reads them now.
+``send_watchdog`` and ``pass_barrier`` write to the socket themselves, because pystemd wraps neither
+sd_pid_notify(3) nor sd_notify_barrier(3). PID 1 reads its notification socket before anything else, so it
+answers there while hundreds of jobs delay every call on the bus.
 
-PID 1 reads its notification socket before anything else, so it answers there while hundreds of jobs keep
-every question on the bus waiting. Source: sd_notify(3), WATCHDOG_USEC= and BARRIER=1; unix(7).
+Source: sd_notify(3), sd_watchdog_enabled(3), unix(7).
 """
 
 import asyncio
+import errno
 import logging
 import os
+import signal
 import socket
 import struct
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
+
+from pystemd import daemon
 
 from synod.base.usec import Usec
 
 RETRY_SEC: Final = 0.02
 """Between two attempts while the queue of PID 1's socket is full, as when hundreds of services start."""
+ATTEMPT_SEC: Final = 0.001
+"""How long one attempt may wait for room in that queue; the event loop stands still meanwhile."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Notifier:
-    """One notification socket."""
+    """The notification socket of this process. For the main thread only; takes over SIGALRM."""
 
-    def __init__(self, environ: Mapping[str, str] = os.environ) -> None:
-        path = environ.get("NOTIFY_SOCKET", "")
-        # A leading "@" stands for the abstract namespace; vsock is for virtual machines' own PID 1.
-        self._address = "\0" + path[1:] if path.startswith("@") else path if path.startswith("/") else ""
-        self._watchdog_usec = _watchdog_usec(environ)
+    def __init__(self) -> None:
+        signal.signal(signal.SIGALRM, lambda *_: None)
         self._unsent: dict[str, str] = {}
         """The last assignment to each variable."""
         self._retry: asyncio.TimerHandle | None = None
 
     @property
-    def is_enabled(self) -> bool:
-        """Whether somebody listens."""
-        return bool(self._address)
-
-    @property
     def watchdog_usec(self) -> Usec | None:
-        """Time within which PID 1 wants a ping, or None; send one at half of it."""
-        return self._watchdog_usec
+        """Time within which PID 1 wants a ping; None when it wants none, or WATCHDOG_USEC is malformed."""
+        try:
+            return Usec(daemon.watchdog_enabled(False)) or None
+        except daemon.PystemdDaemonError:
+            return None
 
     def send(self, *lines: str) -> bool:
         """Send assignments such as ``READY=1`` in one datagram; return whether they were handed over.
 
-        Never blocks: what PID 1 has no room for is sent later by the running loop.
+        Waits for ATTEMPT_SEC at most. While PID 1's queue is full, the running loop retries. Any other
+        failure is logged and ignored.
         """
-        if not self._address:
-            return False
         if self._retry is not None:
             self._retry.cancel()
-        due, self._unsent = self._unsent | {line.partition("=")[0]: line for line in lines}, {}
-        try:
-            with socket.socket(
-                socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK
-            ) as sender:
-                sender.sendto("\n".join(due.values()).encode(), self._address)
-        except BlockingIOError:
-            self._unsent, self._retry = due, asyncio.get_running_loop().call_later(RETRY_SEC, self.send)
-            return False
-        except OSError as error:
-            _logger.warning("Cannot notify the service manager, ignoring: %s", error)
-            return False
-        return True
+        pending, self._unsent = self._unsent | {line.partition("=")[0]: line for line in lines}, {}
+        result = _try_notify(*pending.values())
+        if result == -errno.EINTR:
+            self._unsent, self._retry = pending, asyncio.get_running_loop().call_later(RETRY_SEC, self.send)
+        elif result < 0:
+            _logger.warning("Cannot notify the service manager, ignoring: %s", os.strerror(-result))
+        return result > 0
 
     def ready(self, status: str = "") -> bool:
         """Say that startup, or a reload, is finished."""
@@ -81,32 +74,28 @@ class Notifier:
         """Set the one line that ``systemctl status`` shows."""
         return self.send(*_status(text))
 
-    def stopping(self, status: str = "") -> bool:
+    def stopping(self) -> bool:
         """Say that shutdown has begun."""
-        return self.send("STOPPING=1", *_status(status))
+        return self.send("STOPPING=1")
 
     def watchdog(self) -> bool:
         """Say that this process is alive and well."""
         return self.send("WATCHDOG=1")
 
-    def extend_timeout(self, span: Usec) -> bool:
-        """Ask for at least ``span`` more, from now on, for the start or stop under way."""
-        return self.send(f"EXTEND_TIMEOUT_USEC={int(span)}")
 
-    def main_pid(self, pid: int) -> bool:
-        """Name the process to supervise."""
-        return self.send(f"MAINPID={pid}")
+def _try_notify(*lines: str) -> int:
+    """Return the result of sd_notify(3): positive if sent, 0 without a socket, else a negative errno."""
+    # sd_notify() waits while the queue is full, and pystemd holds the GIL meanwhile, so a thread would stop
+    # the loop too. A signal ends the wait with EINTR. The timer repeats, as it may fire before the wait.
+    signal.setitimer(signal.ITIMER_REAL, ATTEMPT_SEC, ATTEMPT_SEC)
+    try:
+        return int(daemon.notify(False, *lines))
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 def _status(text: str) -> tuple[str, ...]:
     return (f"STATUS={' '.join(text.splitlines())}",) if text else ()
-
-
-def _watchdog_usec(environ: Mapping[str, str]) -> Usec | None:
-    text, pid = environ.get("WATCHDOG_USEC", ""), environ.get("WATCHDOG_PID", "")
-    if not text.isdecimal() or int(text) == 0 or (pid and pid != str(os.getpid())):
-        return None
-    return Usec(int(text))
 
 
 def send_watchdog(path: Path, pid: int, span: Usec) -> bool:
