@@ -4,15 +4,23 @@
 A waiter sends one line ``VERB UNIT`` and reads lines: ``status TEXT``, ``extend USEC``, and last ``exit CODE
 TEXT`` (libexec/synod-wait has the other side). synodctl sends one line of JSON and reads lines of JSON:
 ``{"status": ...}`` and last ``{"exit": ..., "text": ..., "data": ...}``. The socket is root's alone.
+
+The agent makes the socket itself, unless a socket unit passes it: synodd(8), sd_listen_fds(3).
 """
 
 import asyncio
 import contextlib
 import json
+import os
+import socket
+import stat
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from pystemd.daemon import LISTEN_FDS_START, listen_fds
+
+from synod.base.errors import ConfigError
 from synod.base.usec import Usec
 
 LINE_BYTES_MAX: Final = 64 << 10
@@ -21,6 +29,8 @@ FIRST_LINE_SEC: Final = 10.0
 """How long a client may take to say what it wants."""
 CLIENTS_MAX: Final = 4096
 """Open connections: every gate and hold of a node with a thousand units, with room to spare."""
+BACKLOG: Final = 1024
+"""Connections that the kernel queues before they are accepted."""
 HUSH_SEC: Final = 1.0
 """How long a gate or an await is told nothing but its answer. It passes every word on to PID 1, which tells
 all its listeners, and most starts are over sooner.
@@ -93,6 +103,38 @@ def _line(text: str) -> str:
     return " ".join(text.split())
 
 
+def _passed_socket(path: Path) -> socket.socket | None:
+    """Return a duplicate of the socket that the service manager passed; None when it passed none."""
+    count = listen_fds(False)
+    if count == 0:
+        return None
+    if count < 0:
+        raise ConfigError(f"cannot take the socket that LISTEN_FDS announces: {os.strerror(-count)}")
+    # The agent executes itself anew after a move of the log, and must then find descriptor and variables.
+    os.set_inheritable(LISTEN_FDS_START, True)
+    if count == 1 and stat.S_ISSOCK(os.fstat(LISTEN_FDS_START).st_mode):
+        passed = socket.socket(fileno=os.dup(LISTEN_FDS_START))
+        if _is_private_listener(passed, path):
+            return passed
+        passed.close()
+    raise ConfigError(
+        f"the socket unit must pass exactly one socket, with ListenStream={path} and SocketMode=0600; "
+        "see synodd(8)"
+    )
+
+
+def _is_private_listener(passed: socket.socket, path: Path) -> bool:
+    is_listening = passed.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)
+    if passed.type != socket.SOCK_STREAM or not is_listening or passed.getsockname() != str(path):
+        return False
+    # Every client may change the cluster. A chmod would come too late for connections that are queued.
+    try:
+        file = path.stat()
+    except OSError:
+        return False
+    return file.st_uid == os.geteuid() and not file.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+
+
 AskWaiter = Callable[[Client, str, str], Awaitable[None]]
 AskMethod = Callable[[Client, str, Mapping[str, Json]], Awaitable[None]]
 
@@ -112,11 +154,22 @@ class ControlServer:
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
-        """Listen; an old socket file of a killed agent is replaced."""
+        """Listen on the passed socket, or on a new socket that replaces the file of a killed agent.
+
+        Raises ConfigError when the service manager passed anything but the agent's socket.
+        """
+        if (passed := _passed_socket(self._path)) is not None:
+            # Not start_unix_server(): since Python 3.13 its close() removes the file, which PID 1 owns.
+            self._server = await asyncio.start_server(
+                self._serve, sock=passed, limit=LINE_BYTES_MAX, backlog=BACKLOG
+            )
+            return
         self._path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         new = self._path.with_suffix(".new")
         new.unlink(missing_ok=True)
-        self._server = await asyncio.start_unix_server(self._serve, new, limit=LINE_BYTES_MAX, backlog=1024)
+        self._server = await asyncio.start_unix_server(
+            self._serve, new, limit=LINE_BYTES_MAX, backlog=BACKLOG
+        )
         new.chmod(0o600)
         new.replace(self._path)
 
