@@ -320,7 +320,7 @@ def test_what_list_units_imports() -> None:
                           check=True, env=environment)
     loaded = done.stdout.split()
     heavy = ("asyncio", "pyroute2", "dbus_fast", "cryptography", "msgpack", "logging", "ssl", "subprocess",
-             "synod.lab", "synod.config", "synod.engine", "synod.model", "multiprocessing")
+             "synod.lab", "synod.config", "synod.engine", "synod.model", "multiprocessing", "pystemd")
     assert [name for name in loaded if name in heavy] == []
 
 

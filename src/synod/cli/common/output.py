@@ -5,6 +5,7 @@ Decides how tables, properties, JSON and colours look; refuses to know what they
 elsewhere is shown without control characters. Output is never paged.
 """
 
+import contextlib
 import json
 import os
 import sys
@@ -79,6 +80,11 @@ class Output:
                 isinstance(part, dict | list) for part in item))
             text = json.dumps(item) if is_nested else cell(item) if item not in (None, [], "") else ""
             _write(f"{clean(key)}={text}")
+
+    def flush(self) -> None:
+        """Write buffered data now, so that it precedes an error line; finish() reports a failure."""
+        with contextlib.suppress(OSError):
+            sys.stdout.flush()
 
     def note(self, text: str) -> None:
         """Tell people something that no program needs; silenced by --quiet."""

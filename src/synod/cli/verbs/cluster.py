@@ -16,7 +16,7 @@ from synod.cli.common.client import AgentError
 from synod.cli.common.names import Address, Node
 from synod.cli.common.options import Session, data_options, json_option, pass_session, talk_options
 from synod.cli.common.output import Output
-from synod.cli.verbs.unit import an_object, objects, print_units
+from synod.cli.verbs.unit import Rows, an_object, local_fallback, objects, print_units
 
 ROLES = ("automatic", "voter", "satellite", "witness")
 NODE_COLUMNS = ("NODE", "ADDRESS", "ROLE", "STATE", "LEADER")
@@ -206,7 +206,8 @@ def list_nodes(session: Session) -> None:
 @pass_session
 def status(session: Session) -> None:
     """Show the cluster as this node sees it: members, quorum, units, alarms."""
-    answer = session.inquire("status")
+    with local_fallback(session.output, _print_local_status):
+        answer = session.inquire("status")
     data = an_object(answer.data)
     is_member = data.get("member") is True
     if session.output.is_json:
@@ -226,6 +227,12 @@ def status(session: Session) -> None:
 
 COMMANDS = (init, token, join, leave, remove, confirm_off, status, list_nodes, drain, undrain,
             set_attribute, get_attribute, pause, resume)
+
+
+def _print_local_status(output: Output, rows: Rows) -> None:
+    output.fields((("Cluster", "unknown: no agent answers; systemd reports these units on this node"),))
+    output.line("")
+    print_units(output, rows)
 
 
 def _print_status(output: Output, data: Mapping[str, object]) -> None:

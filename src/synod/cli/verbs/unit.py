@@ -1,20 +1,28 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Verbs about units: each parses its words, asks the agent and hands the answer to the printer."""
 
-from collections.abc import Mapping
+import contextlib
+import os
+from collections.abc import Callable, Iterator, Mapping
 
 import click
 
+from synod.base.errors import NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
 from synod.cli.common.client import MisunderstoodError
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, talk_options
 from synod.cli.common.output import NOTHING, Output
+from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
 
 BOUND_COLUMNS = ("UNIT", "NODE LOST", "LEADER LOST", "WHY NEVER")
 UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
+UNKNOWN = "unknown"
+LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
+
+Rows = list[Mapping[str, object]]
 
 
 @click.command("list-units")
@@ -23,7 +31,8 @@ UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
 @pass_session
 def list_units(session: Session) -> None:
     """List the units that the cluster manages, where they are placed and why."""
-    data = session.query("list-units")
+    with local_fallback(session.output, print_units):
+        data = session.query("list-units")
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -37,7 +46,14 @@ def list_units(session: Session) -> None:
 @pass_session
 def show(session: Session, unit: str) -> None:
     """Print everything that the cluster knows of a unit."""
-    data = session.query("show", {"unit": unit})
+
+    def print_local(output: Output, rows: Rows) -> None:
+        for row in rows:
+            if row["unit"] == unit:
+                output.properties(row)
+
+    with local_fallback(session.output, print_local):
+        data = session.query("show", {"unit": unit})
     if session.output.is_json:
         session.output.data(data)
     else:
@@ -128,6 +144,33 @@ def span(value: object) -> str:
 
 
 COMMANDS = (list_units, show, list_bounds, start, stop, restart, move, adopt)
+
+
+@contextlib.contextmanager
+def local_fallback(output: Output, print_rows: Callable[[Output, Rows], None]) -> Iterator[None]:
+    """If the agent does not answer in this block, print this node's own units, then let the error pass.
+
+    ``print_rows`` gets rows in the shape of list-units, and is not called without any. Nothing is printed
+    as JSON: its members describe the cluster, and scripts rely on their types.
+    """
+    try:
+        yield
+    except (NoAgentError, TimedOutError):
+        if not output.is_json and (rows := _local_rows()):
+            print_rows(output, rows)
+            output.flush()
+        raise
+
+
+def _local_rows() -> Rows:
+    from synod.host.systemd.local_units import active_states  # pystemd would slow down every start
+
+    node = os.uname().nodename.partition(".")[0]
+    return [
+        {"unit": unit, "desired": UNKNOWN, "instances": [{"node": node, "state": state, "role": ""}],
+         "placed_on": UNKNOWN, "reason": LOCAL_ONLY}
+        for unit, state in active_states(Paths.from_environment()).items()
+    ]  # fmt: skip
 
 
 def print_units(output: Output, data: object) -> None:
