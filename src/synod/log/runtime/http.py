@@ -1,28 +1,24 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One connection to an HTTP/1.1 server, one question at a time (RFC 9112).
+"""One connection to an HTTP/1.1 server, one request at a time; h11 writes and parses the messages.
 
-Decides where an answer ends, and how long one may be. Refuses to know what is in it. Whatever goes wrong is
-an OSError, and the connection is of no use any more. Python's http.client would do in a thread, which
-nobody could call back; its reading of header fields is used here.
+This module adds the socket and the limits on size. Every failure is an OSError, after which the connection
+cannot be used again.
 """
 
 import asyncio
 import contextlib
-import http.client
-import io
-import re
 import socket
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass
-from email.message import Message
 from typing import Final, Self
+
+import h11
 
 LINE_BYTES_MAX: Final = 64 << 10
 """Largest head of an answer, and largest line between chunks."""
 
-_STATUS = re.compile(rb"HTTP/1\.1 (\d{3})(?: [^\r]*)?\r\n")
-_END: Final = b"\r\n"
+_READ_BYTES: Final = 64 << 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,11 +33,13 @@ class HttpConnection:
     """Ask, read the answer to its end, ask again."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, head: str, bytes_max: int
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, fields: Mapping[str, str],
+        bytes_max: int,
     ) -> None:
         self._reader = reader
         self._writer = writer
-        self._head = head
+        self._fields = fields
+        self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=LINE_BYTES_MAX)
         self._bytes_max = bytes_max
         self.is_reusable = True
         """Whether another question may follow."""
@@ -59,8 +57,7 @@ class HttpConnection:
             sock=connection, ssl=tls, server_hostname=host if tls is not None else None, limit=LINE_BYTES_MAX
         )
         place = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        head = "".join(f"{name}: {value}\r\n" for name, value in {"Host": place, **fields}.items())
-        return cls(reader, writer, head, bytes_max)
+        return cls(reader, writer, {"Host": place, **fields}, bytes_max)
 
     def close(self) -> None:
         """Hang up at once."""
@@ -70,17 +67,21 @@ class HttpConnection:
     async def ask(self, path: str, body: bytes) -> Response:
         """Post a question and return the answer."""
         with self._broken():
-            status, fields = await self._begin(path, body)
-            chunks = [chunk async for chunk in self._chunks(fields)]
-            self.is_reusable = fields.get("Connection", "").lower() != "close"
-            return Response(status=status, body=b"".join(chunks))
+            status, whole = await self._begin(path, body), bytearray()
+            async for chunk in self._chunks():
+                whole += chunk
+                if len(whole) > self._bytes_max:
+                    raise ConnectionAbortedError(f"an answer has more than {self._bytes_max} bytes")
+            if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
+                self._http.start_next_cycle()
+                self.is_reusable = True
+            return Response(status=status, body=bytes(whole))
 
     async def stream(self, path: str, body: bytes) -> AsyncGenerator[Response, None]:
         """Post a question and yield each line of the answer as it comes."""
         with self._broken():
-            status, fields = await self._begin(path, body)
-            rest = b""
-            async for chunk in self._chunks(fields, is_endless=True):
+            status, rest = await self._begin(path, body), b""
+            async for chunk in self._chunks():
                 *lines, rest = (rest + chunk).split(b"\n")
                 for line in lines:
                     yield Response(status=status, body=line)
@@ -93,37 +94,30 @@ class HttpConnection:
         self.is_reusable = False
         try:
             yield
-        except asyncio.IncompleteReadError:
-            raise ConnectionResetError("it hung up") from None
-        except (asyncio.LimitOverrunError, http.client.HTTPException, ValueError) as error:
+        except h11.ProtocolError as error:
+            if self._http.trailing_data[1]:
+                raise ConnectionResetError("it hung up") from None
             raise ConnectionAbortedError(f"it does not speak HTTP/1.1 as expected: {error}") from None
 
-    async def _begin(self, path: str, body: bytes) -> tuple[int, Message]:
-        head = f"POST {path} HTTP/1.1\r\n{self._head}Content-Length: {len(body)}\r\n\r\n"
-        self._writer.write(head.encode() + body)
+    async def _begin(self, path: str, body: bytes) -> int:
+        """Send a request and return the status of its response."""
+        fields = [*self._fields.items(), ("Content-Length", str(len(body)))]
+        request = h11.Request(method="POST", target=path, headers=fields)
+        events = (request, h11.Data(data=body), h11.EndOfMessage())
+        self._writer.write(b"".join(self._http.send(event) or b"" for event in events))
         await self._writer.drain()
-        answer = await self._reader.readuntil(_END + _END)
-        match = _STATUS.match(answer)
-        if match is None:
-            raise ValueError("no status line")
-        return int(match[1]), http.client.parse_headers(io.BytesIO(answer[match.end() :]))
+        while not isinstance(event := await self._next_event(), h11.Response):
+            pass  # an interim response, 1xx
+        return event.status_code
 
-    async def _chunks(self, fields: Message, *, is_endless: bool = False) -> AsyncIterator[bytes]:
-        """Yield the body piece by piece; without an end to it only a single piece is limited."""
-        if fields.get("Transfer-Encoding", "").lower() != "chunked":
-            length = int(fields.get("Content-Length", "0"))
-            yield await self._reader.readexactly(self._checked(length))
-            return
-        total = 0
-        while size := int((await self._reader.readuntil(_END)).partition(b";")[0], 16):
-            total = size if is_endless else total + size
-            self._checked(total)
-            yield await self._reader.readexactly(size)
-            await self._reader.readexactly(len(_END))
-        while await self._reader.readuntil(_END) != _END:
-            pass
+    async def _chunks(self) -> AsyncIterator[bytes]:
+        """Yield the body piece by piece."""
+        while isinstance(event := await self._next_event(), h11.Data):
+            yield event.data
 
-    def _checked(self, length: int) -> int:
-        if not 0 <= length <= self._bytes_max:
-            raise ValueError(f"{length} bytes, the limit is {self._bytes_max}")
-        return length
+    async def _next_event(self) -> object:
+        while (event := self._http.next_event()) is h11.NEED_DATA:
+            self._http.receive_data(await self._reader.read(_READ_BYTES))
+        if isinstance(event, h11.ConnectionClosed):
+            raise ConnectionResetError("it hung up")
+        return event
