@@ -26,13 +26,13 @@ def test_spans(text: str, msec: int) -> None:
 @pytest.mark.parametrize(
     "text",
     ["2026-12-17 20:30:00Z", "20261217T203000Z", "2026-351 20:30Z", "2026-W51-4 20:30:00", "1797539400",
-     "2026-12-17T22:30:00+02:00"],
+     "2026-12-17T22:30:00+02:00", "2026-12-17 15:30:00 -05:00", "2026-12-17 20:30:00.5"],
 )  # fmt: skip
 def test_moments(text: str) -> None:
     assert read_moment(text) == NOW
 
 
-@pytest.mark.parametrize("text", ["", "soon", "2026-13-01", "2026-02-30", "9" * 400, "²"])
+@pytest.mark.parametrize("text", ["", "soon", "2026-13-01", "2026-02-30", "2026-12-17 noon", "9" * 400, "²"])
 def test_no_moments(text: str) -> None:
     assert read_moment(text) is None
 

@@ -2,12 +2,14 @@
 """Dates and spans as CIBs write them: ISO 8601 in its many forms, and numbers with a unit."""
 
 import re
-from datetime import UTC, date, datetime, timedelta, timezone
+from datetime import UTC, datetime
 from typing import Final
 
+from dateutil.parser import isoparse
+
 _SECONDS = re.compile(r"\d{9,11}", re.ASCII)
-_DATE = re.compile(r"(\d{4})-?(?:W(\d\d)-?(\d)|(\d{3})(?!\d)|(\d\d)-?(\d\d))", re.ASCII)
-_TIME = re.compile(r"(\d\d)(?::?(\d\d))?(?::?(\d\d))?(?:[.,]\d+)?\s*(Z|[+-]\d\d:?\d\d)?", re.ASCII)
+_MOMENT = re.compile(r"(\d{4}-?(?:W\d\d-?\d|\d{3}|\d\d-?\d\d))(?:[T ]\s*(\S+)\s*(\S*))?", re.ASCII)
+"""A whole date, then time and zone. CIBs put spaces between them, which ISO 8601 does not allow."""
 _SPAN = re.compile(r"\s*(\d{1,18})(?:\.\d+)?\s*([a-z]*)", re.IGNORECASE | re.ASCII)
 _ISO_SPAN = re.compile(r"P(?=\d|T\d)((?:\d{1,9}[YMWD])*)T?((?:\d{1,9}[HMS])*)", re.ASCII)
 _ISO_PART = re.compile(r"(\d+)(\w)", re.ASCII)
@@ -25,40 +27,14 @@ def read_moment(text: str) -> datetime | None:
     text = text.strip()
     if _SECONDS.fullmatch(text):
         return datetime.fromtimestamp(int(text), UTC)
-    day, _, rest = text.replace("T", " ").partition(" ")
-    found = _DATE.fullmatch(day)
+    found = _MOMENT.fullmatch(text)
+    if found is None:
+        return None
     try:
-        if found is None:
-            return datetime.fromisoformat(text).astimezone(UTC)
-        start = _read_day(found)
-        clock = _TIME.fullmatch(rest.strip()) if rest.strip() else None
-        if clock is None:
-            return start
-        hours, minutes, seconds = (int(clock[part] or 0) for part in (1, 2, 3))
-        return start.replace(tzinfo=_read_zone(clock[4])) + timedelta(
-            hours=hours, minutes=minutes, seconds=seconds
-        )
+        moment: datetime = isoparse(f"{found[1]}T{found[2]}{found[3]}" if found[2] else found[1])
     except (ValueError, OverflowError):
         return None
-
-
-def _read_day(found: re.Match[str]) -> datetime:
-    year = int(found[1])
-    if found[2]:
-        day = date.fromisocalendar(year, int(found[2]), int(found[3]))
-    elif found[4]:
-        day = date(year, 1, 1) + timedelta(days=int(found[4]) - 1)
-    else:
-        day = date(year, int(found[5]), int(found[6]))
-    return datetime(day.year, day.month, day.day, tzinfo=UTC)
-
-
-def _read_zone(text: str | None) -> timezone:
-    if text in (None, "Z"):
-        return UTC
-    digits = text[1:].replace(":", "") if text else ""
-    offset = timedelta(hours=int(digits[:2]), minutes=int(digits[2:]))
-    return timezone(-offset if text and text[0] == "-" else offset)
+    return moment.replace(microsecond=0, tzinfo=moment.tzinfo or UTC)
 
 
 def read_msec(text: str | None) -> int:
