@@ -309,7 +309,7 @@ def test_colours_on_a_terminal_only(agent: ScriptedAgent) -> None:
         text = os.read(ours, 4096).decode()
     finally:
         os.close(ours)
-    assert "\x1b[1;31mlost" in text
+    assert "\x1b[31m\x1b[1mlost" in text
 
 
 def test_what_list_units_imports() -> None:
@@ -320,7 +320,8 @@ def test_what_list_units_imports() -> None:
                           check=True, env=environment)
     loaded = done.stdout.split()
     heavy = ("asyncio", "pyroute2", "dbus_fast", "cryptography", "msgpack", "logging", "ssl", "subprocess",
-             "synod.lab", "synod.config", "synod.engine", "synod.model", "multiprocessing", "pystemd")
+             "synod.lab", "synod.config", "synod.engine", "synod.model", "multiprocessing", "pystemd",
+             "tabulate")
     assert [name for name in loaded if name in heavy] == []
 
 

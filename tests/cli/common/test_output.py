@@ -46,7 +46,7 @@ def test_colours_do_not_move_columns(
     Output().table(("N", "STATE", "R"), rows, "row")
     coloured = capsys.readouterr().out
     assert "\x1b[32mactive" in coloured
-    for sequence in ("\x1b[1m", "\x1b[32m", "\x1b[1;31m", "\x1b[0m"):
+    for sequence in ("\x1b[1m", "\x1b[32m", "\x1b[31m", "\x1b[0m"):
         coloured = coloured.replace(sequence, "")
     assert [line.rstrip() for line in coloured.splitlines()] == plain.splitlines()
 

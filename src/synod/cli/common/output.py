@@ -13,19 +13,19 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, TextIO
 
+import click
+
 JSON_MODES: Final = ("short", "pretty", "off")
 NOTHING: Final = "-"
 """An empty cell; a table with holes cannot be read by column."""
 
-_RESET: Final = "\x1b[0m"
 _COLOURS: Final = {
-    "active": "\x1b[32m", "online": "\x1b[32m", "started": "\x1b[32m",
-    "failed": "\x1b[1;31m", "lost": "\x1b[1;31m", "error": "\x1b[1;31m", "no": "\x1b[1;31m",
-    "suspect": "\x1b[33m", "leaving": "\x1b[33m", "unmanaged": "\x1b[33m", "drained": "\x1b[33m",
-    "activating": "\x1b[33m", "deactivating": "\x1b[33m", "auto-restart": "\x1b[33m", "warning": "\x1b[33m",
+    **dict.fromkeys(("active", "online", "started"), "green"),
+    **dict.fromkeys(("failed", "lost", "error", "no"), "red"),
+    **dict.fromkeys(("suspect", "leaving", "unmanaged", "drained", "activating", "deactivating",
+                     "auto-restart", "warning"), "yellow"),
 }  # fmt: skip
 _SWITCHED_OFF: Final = ("0", "no", "n", "false", "f", "off")
-_BOLD: Final = "\x1b[1m"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -52,15 +52,16 @@ class Output:
 
     def table(self, header: Sequence[str], rows: Iterable[Sequence[object]], noun: str) -> None:
         """Print aligned columns, with header and count unless the legend is off; the last one runs free."""
+        from tabulate import simple_separated_format, tabulate  # most verbs print no table
+
         lines = [[cell(value) for value in row] for row in rows]
+        if wants_colours(sys.stdout):
+            header = [click.style(title, bold=True) for title in header]
+            lines = [[_coloured(value) for value in line] for line in lines]
+        # The header goes in as a row: tabulate would widen each column of a real header by two spaces.
         shown = [list(header), *lines] if self.has_legend else lines
-        widths = [max(map(len, column)) for column in zip(*shown, strict=True)]
-        has_colours = wants_colours(sys.stdout)
-        for number, line in enumerate(shown):
-            is_header = self.has_legend and number == 0
-            text = " ".join(_pad(value, width, is_header=is_header, has_colours=has_colours)
-                            for value, width in zip(line, widths, strict=True))
-            _write(text.rstrip())
+        if shown:
+            _write(tabulate(shown, tablefmt=simple_separated_format(" "), disable_numparse=True))
         if self.has_legend:
             plural = noun if len(lines) == 1 else f"{noun}s"
             _write(f"\n{len(lines)} {plural} listed.")
@@ -71,7 +72,7 @@ class Output:
         width = max((len(label) for label, _ in shown), default=0)
         has_colours = wants_colours(sys.stdout)
         for label, value in shown:
-            _write(f"{label:>{width}}: {_coloured(value, value) if has_colours else value}")
+            _write(f"{label:>{width}}: {_coloured(value) if has_colours else value}")
 
     def properties(self, value: Mapping[str, object]) -> None:
         """Print ``Key=value`` lines as systemctl show does; nested values as JSON."""
@@ -147,13 +148,6 @@ def _write(line: str, stream: TextIO | None = None) -> None:
     (stream or sys.stdout).write(f"{line}\n")
 
 
-def _pad(text: str, width: int, *, is_header: bool, has_colours: bool) -> str:
-    padded = text.ljust(width)
-    if not has_colours:
-        return padded
-    return f"{_BOLD}{padded}{_RESET}" if is_header else _coloured(text, padded)
-
-
-def _coloured(word: str, text: str) -> str:
+def _coloured(word: str) -> str:
     colour = _COLOURS.get(word)
-    return f"{colour}{text}{_RESET}" if colour else text
+    return click.style(word, fg=colour, bold=True if colour == "red" else None) if colour else word
