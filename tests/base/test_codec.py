@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from synod.base.codec import INT_MAX, INT_MIN, Codec, MalformedError, TooLargeError
+from synod.base.codec import Codec, MalformedError, TooLargeError
 
 Name = NewType("Name", str)
 Count = NewType("Count", int)
@@ -89,6 +89,7 @@ class Everything:
 TYPES = {1: Start, 2: Stop, 3: Everything, 4: Nothing}
 CODEC = Codec(TYPES)
 
+INT_MIN, INT_MAX = -(1 << 63), (1 << 64) - 1  # the range of MessagePack
 integers = st.integers(INT_MIN, INT_MAX)
 texts = st.text(st.characters(blacklist_categories=["Cs"]), max_size=8)
 starts = st.builds(Start, unit=texts)

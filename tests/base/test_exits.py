@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Exit statuses are an interface: scripts depend on the numbers."""
 
-from synod.base.exits import STATUS_UNKNOWN, ExitStatus
+from synod.base.exits import ExitStatus
 
 
 def test_the_numbers_are_those_of_the_first_release() -> None:
@@ -10,7 +10,3 @@ def test_the_numbers_are_those_of_the_first_release() -> None:
         "NOT_CONFIGURED": 6, "NO_AGENT": 7, "NOT_QUORATE": 8, "STALE_PLAN": 9, "CHANGES_PENDING": 10,
         "UNSATISFIABLE": 11, "REFUSED": 12, "FENCING_FAILED": 13, "OUTCOME_UNKNOWN": 75, "TIMEOUT": 124,
     }  # fmt: skip
-
-
-def test_an_unknown_state_is_reported_as_lsb_says() -> None:
-    assert STATUS_UNKNOWN == 4

@@ -178,7 +178,7 @@ def test_fallbacks_follow_the_list(host, generated):
     assert not (host.paths.local_units / "web.service.d").exists()
     path.write_text("[Unit]\nConditionPathExists=\n")
     assert generated.set_fallbacks(["db.service"]) == FallbackChange(written=("db.service",), removed=())
-    assert generated.fallbacks() == ("db.service",)
+    assert path.read_text().endswith("ConditionPathExists=/run/synod/grant/db.service\n")
 
 
 def test_a_fallback_sorts_before_the_generated_drop_in_and_after_an_override():

@@ -32,7 +32,7 @@ from synod.net.keys import TlsIdentity
 from synod.net.settings import StreamSettings
 from synod.net.streams import StreamPool
 from synod.net.tls import joining_context, server_context
-from synod.net.tokens import Token, hash_secret, matches, new_token
+from synod.net.tokens import Token, hash_secret, new_token
 from tests.net.conftest import AUTHORITY, FOREIGN, LOOPBACK, WAIT_SEC, Cluster, Log, Node, new_identity
 
 FIRST = Member(name=NodeName("a"), address=LOOPBACK, port=1, role="voter", certificate_fingerprint="f")
@@ -56,7 +56,7 @@ class TokenStore:
     async def authorize(self, request: JoinRequest) -> JoinReply:
         self.asked.append(request)
         stored = self.tokens.get(request.token_id)
-        if stored is None or not matches(stored, request.secret):
+        if stored != hash_secret(request.secret):
             raise RefusedError("the token is not valid; it may have been used already")
         if request.node in self.members:
             raise RefusedError(f"there is a node '{request.node}' already; remove it first")

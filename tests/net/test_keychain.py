@@ -10,7 +10,6 @@ import pytest
 from synod.base.codec import MalformedError
 from synod.base.ids import NodeName
 from synod.net.keychain import GENERATION_MAX, Keychain, KeyRing, KeyRow, encode_keys, found_keys
-from synod.net.keys import forget
 from synod.net.sealed import Opened, Opener, Sealer, new_session
 
 A, B = NodeName("a"), NodeName("b")
@@ -43,8 +42,6 @@ def test_the_ring_survives_a_restart_and_only_root_reads_it(tmp_path: Path) -> N
     assert chain(tmp_path, "a").offer == first.offer
     assert chain(tmp_path, "a").removal == 7
     assert stat.S_IMODE((tmp_path / "a" / "gossip.key").stat().st_mode) == 0o600
-    forget(tmp_path / "a")
-    assert not (tmp_path / "a" / "gossip.key").exists()
 
 
 def test_rings_of_one_generation_converge_in_any_order(tmp_path: Path) -> None:

@@ -10,7 +10,6 @@ from synod.base.ids import NodeName
 from synod.net.authority import create_authority, create_key, create_request, issue
 from synod.net.keys import (
     TlsIdentity,
-    forget,
     load_authority,
     load_identity,
     save_authority_key,
@@ -65,11 +64,3 @@ def test_only_a_voter_holds_the_authoritys_key(tmp_path: Path) -> None:
     assert load_authority(tmp_path) is None
     save_authority_key(tmp_path, AUTHORITY)
     assert load_authority(tmp_path) == AUTHORITY
-
-
-def test_forgetting_removes_everything_and_may_be_repeated(tmp_path: Path) -> None:
-    save_identity(tmp_path, new_identity("node1"))
-    save_authority_key(tmp_path, AUTHORITY)
-    forget(tmp_path)
-    forget(tmp_path)
-    assert list(tmp_path.iterdir()) == []

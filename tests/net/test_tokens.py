@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from synod.base.errors import UsageError
-from synod.net.tokens import Token, hash_secret, matches, new_token, parse_token
+from synod.net.tokens import Token, hash_secret, new_token, parse_token
 
 FINGERPRINT = "0123456789abcdef" * 4
 
@@ -60,9 +60,9 @@ def test_a_token_names_the_cluster_that_made_it() -> None:
 def test_only_the_secret_matches_its_hash() -> None:
     token = new_token(FINGERPRINT)
     stored = hash_secret(token.secret)
-    assert matches(stored, token.secret)
-    assert not matches(stored, token.secret[:-1])
-    assert not matches(stored, "é")
+    assert hash_secret(token.secret) == stored
+    assert hash_secret(token.secret[:-1]) != stored
+    assert hash_secret("é") != stored
     assert len(stored) == 32
     assert token.secret.encode() not in stored
 

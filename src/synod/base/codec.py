@@ -31,8 +31,6 @@ BYTES_MAX: Final = 16 << 20
 ITEMS_MAX: Final = 1 << 16
 """Default limit of the items of one array: the unpacker allocates as many slots as an array *claims*."""
 
-INT_MIN: Final = -(1 << 63)
-INT_MAX: Final = (1 << 64) - 1
 _TAG_MAX: Final = (1 << 16) - 1
 _PRIMITIVES: Final = (bool, int, str, bytes)
 

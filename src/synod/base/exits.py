@@ -23,7 +23,3 @@ class ExitStatus(IntEnum):
     FENCING_FAILED = 13
     OUTCOME_UNKNOWN = 75
     TIMEOUT = 124
-
-
-STATUS_UNKNOWN = ExitStatus.NO_PRIVILEGE
-"""LSB's 4 has a second meaning for ``status`` and ``is-*``: the state is unknown."""

@@ -136,10 +136,6 @@ class Generated:
             _remove(self._drop_in(self._paths.runtime_units, unit, DROP_IN))
         self._set_fallbacks(())
 
-    def fallbacks(self) -> tuple[UnitName, ...]:
-        """Return the units that have a backstop."""
-        return tuple(_drop_ins(self._paths.local_units, FALLBACK))
-
     def _drop_in(self, directory: Path, unit: UnitName, name: str) -> Path:
         if not is_unit_name(unit):
             raise ValueError(f"'{unit}' is not a unit name")

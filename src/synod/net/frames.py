@@ -15,7 +15,6 @@ FRAME_BYTES_MAX: Final = BYTES_MAX + 1
 """Default limit of kind and payload together: whatever the codec may produce."""
 
 HEADER_BYTES: Final = 4
-KIND_MAX: Final = 255
 
 _HEADER = struct.Struct(">I")
 _PREFIX = struct.Struct(">IB")

@@ -18,7 +18,7 @@ from typing import Final
 from synod.base.errors import LostError
 from synod.base.ids import NodeName
 from synod.net.authority import Authority, matches_key, verify_peer
-from synod.net.files import read_file, remove_file, write_file
+from synod.net.files import read_file, write_file
 
 _FILE_BYTES_MAX: Final = 64 << 10
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n?", re.DOTALL)
@@ -79,9 +79,3 @@ def load_authority(directory: Path) -> Authority | None:
         key_pem=read_file(path, _FILE_BYTES_MAX),
         certificate_pem=read_file(directory / "authority.pem", _FILE_BYTES_MAX),
     )
-
-
-def forget(directory: Path) -> None:
-    """Remove everything that proves membership, as leaving does; raise StorageError."""
-    for name in ("node.pem", "authority.key", "authority.pem", "gossip.key"):
-        remove_file(directory / name)

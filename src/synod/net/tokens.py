@@ -79,10 +79,5 @@ def hash_secret(secret: str) -> bytes:
     return hashlib.sha256(b"synod join token\0" + secret.encode()).digest()
 
 
-def matches(stored: bytes, secret: str) -> bool:
-    """Return, in constant time, whether a secret is the one whose hash is stored."""
-    return hmac.compare_digest(stored, hash_secret(secret))
-
-
 def _word(data: bytes) -> str:
     return base64.b32encode(data).decode().rstrip("=").lower()

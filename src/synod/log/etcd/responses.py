@@ -48,9 +48,6 @@ class Answer:
 
     has_more: bool = False
     lease: int = 0
-    ttl: int = 0
-    """Seconds that a lease has left; 0: it is gone."""
-
     is_cancelled: bool = False
     """A watch is over: etcd has forgotten what it asks for."""
 
@@ -67,7 +64,6 @@ def read_answer(body: Mapping[str, object]) -> Answer:
         ),
         has_more=any(_flag(part, "more") for part in ranges),
         lease=_number(body, "ID"),
-        ttl=_number(body, "TTL"),
         is_cancelled=_flag(body, "canceled"),
     )
 

@@ -172,7 +172,6 @@ class Resource:
     threshold: int = INFINITY
     """How many failures ban it from a node; 0 for never."""
     needs: Needs = Needs.NOTHING
-    needs_unfencing: bool = False
     multiple: Multiple = Multiple.RESTART
     utilization: dict[str, int] = field(default_factory=dict)
     is_critical: bool = True

@@ -389,7 +389,6 @@ def _read_needs(one: Configured, text: str | None, options: Options) -> None:
     if word == "unfencing" and (facts.is_device or not tunables.fences):
         word = "quorum"
     facts.needs = {"nothing": Needs.NOTHING, "quorum": Needs.QUORUM}.get(word, Needs.FENCING)
-    facts.needs_unfencing = word == "unfencing"
 
 
 def _operation_key(operation: Element) -> tuple[str | None, str]:

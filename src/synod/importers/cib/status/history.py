@@ -21,7 +21,6 @@ DEGRADED: Final = {190: OK, 191: PROMOTED}
 PENDING: Final = -1
 DONE: Final = 0
 CANCELLED: Final = 1
-TIMEOUT: Final = 2
 NOT_SUPPORTED: Final = 3
 ERROR: Final = 4
 HARD: Final = 5
