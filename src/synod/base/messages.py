@@ -19,12 +19,6 @@ PRIORITY_INFO: Final = 6
 class MessageId(StrEnum):
     """MESSAGE_ID= of one kind of event; the comment names the fields that its catalog entry refers to."""
 
-    NODE_JOINED = "813689e250dc44159f5a20675e5de17f"
-    """SYNOD_PEER="""
-
-    NODE_LEFT = "8ca246285a644f82ab975af751e8d32c"
-    """SYNOD_PEER="""
-
     NODE_LOST = "2393d78af06f47df8dbb63c489c0fd81"
     """SYNOD_PEER=, SYNOD_REASON="""
 
@@ -58,9 +52,6 @@ class MessageId(StrEnum):
 
     UNIT_RUNS_ELSEWHERE = "acd1cb9371bb41ea86890a379202c826"
     """SYNOD_PEER="""
-
-    UNIT_RECOVERED = "d54112b18fcd4847a9f6a01a8361cc77"
-    """SYNOD_PEER=, SYNOD_REASON="""
 
     UNIT_CONFLICT = "b6b6f999b66643c4b3748013287c98c4"
     """SYNOD_REASON="""
@@ -98,7 +89,4 @@ class MessageId(StrEnum):
     """SYNOD_REASON="""
 
     SPEC_DIFFERS = "7b4d589ed207460b9899dac0c13097ad"
-    """SYNOD_REASON="""
-
-    CYCLE_BROKEN = "c0052020bbe7454fbaff4fb2d2ff8a8a"
     """SYNOD_REASON="""
