@@ -3,8 +3,7 @@
 
 from dataclasses import fields
 
-from synod.config.ini import parse
-from synod.config.schema import SETTINGS, Settings, render_defaults
+from synod.config.schema import SETTINGS, Settings
 from synod.config.settings import load_settings
 
 
@@ -23,16 +22,11 @@ def test_names_follow_from_each_other():
     for row in SETTINGS:
         key = "".join(part.capitalize() for part in row.field.removesuffix("_usec").split("_"))
         assert row.key == (f"{key}Sec" if row.field.endswith("_usec") else key)
-        assert row.help.startswith("Takes ")
-        assert row.help.endswith(".")
 
 
-def test_the_shipped_file_is_all_comments_and_true(tmp_path):
-    text = render_defaults()
-    assert parse(text.encode(), "x").assignments == ()
+def test_a_file_that_states_every_default_changes_nothing(tmp_path):
     (tmp_path / "etc/synod").mkdir(parents=True)
-    lines = [line.removeprefix("#") for line in text.splitlines() if not line.startswith("# ")]
-    assert len([line for line in lines if "=" in line]) == len(SETTINGS)
+    lines = [f"[{row.section}]\n{row.key}={row.default_text}" for row in SETTINGS]
     (tmp_path / "etc/synod/synod.conf").write_text("\n".join(lines))
     loaded = load_settings(tmp_path)
     assert loaded.warnings == ()

@@ -43,7 +43,7 @@ _TIMING: Final = Timing()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Setting:
-    """One row: ``[section] key=``, the field of Settings that it sets, and what the man page says.
+    """One row: ``[section] key=`` and the field of Settings that it sets.
 
     Spans are microseconds. An empty assignment brings the default back.
     """
@@ -53,7 +53,6 @@ class Setting:
     field: str
     parse: Callable[[str], Value]
     default: Value
-    help: str
     version: str = "0.1"
 
     @property
@@ -62,7 +61,7 @@ class Setting:
         return format_span(Usec(int(self.default))) if self.key.endswith("Sec") else str(self.default)
 
 
-def _of_units(key: str, default: str | Usec, takes: str) -> Setting:
+def _of_units(key: str, default: str | Usec) -> Setting:
     """Make the row of a default for annotations: its value is the text that an annotation would have."""
     parse = SCALAR_KEYS[key][1]
 
@@ -77,7 +76,6 @@ def _of_units(key: str, default: str | Usec, takes: str) -> Setting:
         field=f"{stem}_usec" if key.endswith("Sec") else stem,
         parse=check,
         default=default,
-        help=f"Takes {takes}, for units that do not say it themselves.",
     )
 
 
@@ -102,8 +100,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="address",
         parse=parse_address,
         default="",
-        help="Takes an IP address of this node, at which the others reach it. Defaults to that of the route"
-        " to them.",
     ),
     Setting(
         section="Cluster",
@@ -111,7 +107,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="port",
         parse=parse_port,
         default=8470,
-        help="Takes a port number, on which this node listens, TCP and UDP.",
     ),
     Setting(
         section="Cluster",
@@ -119,8 +114,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="lease_usec",
         parse=_lease,
         default=LEASE_USEC,
-        help="Takes a time span: how long this node may be silent, or its PID 1 busy, before its fuse resets"
-        " it. The others wait as long before they take over.",
     ),
     Setting(
         section="Log",
@@ -128,8 +121,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="log",
         parse=choice(EMBEDDED, ETCD),
         default=EMBEDDED,
-        help="Takes embedded or etcd: who keeps the log of a cluster, its nodes or an etcd. The same on all"
-        " nodes.",
     ),
     Setting(
         section="Log",
@@ -137,7 +128,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="heartbeat_usec",
         parse=parse_timeout,
         default=_TIMING.heartbeat,
-        help="Takes a time span: how often the leader is heard by the other voters.",
     ),
     Setting(
         section="Log",
@@ -145,8 +135,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="election_timeout_usec",
         parse=parse_timeout,
         default=_TIMING.election_min,
-        help="Takes a time span: a voter that has not heard the leader for so long, and up to half as long"
-        " again, asks for votes. At least twice HeartbeatSec=, and 150ms.",
     ),
     Setting(
         section="Etcd",
@@ -154,7 +142,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="endpoints",
         parse=parse_urls,
         default="",
-        help="Takes the URLs of the members of etcd. Needed with Log=etcd.",
     ),
     Setting(
         section="Etcd",
@@ -162,8 +149,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="trusted_certificate_file",
         parse=parse_path,
         default="",
-        help="Takes a path: the authorities, in PEM, that may vouch for etcd. Defaults to those of the"
-        " system.",
     ),
     Setting(
         section="Etcd",
@@ -171,7 +156,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="certificate_file",
         parse=parse_path,
         default="",
-        help="Takes a path: the certificate, in PEM, that this node shows to etcd.",
     ),
     Setting(
         section="Etcd",
@@ -179,7 +163,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="key_file",
         parse=parse_path,
         default="",
-        help="Takes a path: the key of that certificate. Defaults to the same file.",
     ),
     Setting(
         section="Etcd",
@@ -187,7 +170,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="prefix",
         parse=parse_prefix,
         default="/synod",
-        help="Takes what the names of all keys in etcd begin with. The same on all nodes.",
     ),
     Setting(
         section="Agent",
@@ -195,7 +177,6 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="log_level",
         parse=choice(*LOG_LEVELS),
         default="info",
-        help=f"Takes one of {', '.join(LOG_LEVELS)}: less important messages are dropped.",
     ),
     Setting(
         section=DEFAULTS,
@@ -203,22 +184,18 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         field="where",
         parse=_conditions,
         default="",
-        help="Takes a list of conditions on nodes: those of a unit are added to them.",
     ),
-    _of_units("Stickiness", "1", "the score for the node that a unit was on"),
-    _of_units("FailureLimit", "3", "the number of failures after which another node is tried"),
-    _of_units("FailureExpireSec", FAILURE_EXPIRE_DEFAULT, "a time span: how long a failure counts"),
-    _of_units("OnUnitFailure", "recover", "recover, stop or ignore"),
-    _of_units("OnStopFailure", "block", "block or fence"),
-    _of_units("OnNodeShutdown", "move", "move, wait or wait:TIME"),
-    _of_units("OnQuorumLoss", "freeze", "freeze or stop"),
-    _of_units("MoveMode", "stop-first", "stop-first or start-first"),
-    _of_units("Failback", "no", "a boolean"),
-    _of_units("RogueCopy", "stop", "stop or alarm"),
-    _of_units(
-        "DependencyTimeoutSec", DEPENDENCY_TIMEOUT_DEFAULT,
-        "a time span: how long a start waits for dependencies on other nodes",
-    ),
+    _of_units("Stickiness", "1"),
+    _of_units("FailureLimit", "3"),
+    _of_units("FailureExpireSec", FAILURE_EXPIRE_DEFAULT),
+    _of_units("OnUnitFailure", "recover"),
+    _of_units("OnStopFailure", "block"),
+    _of_units("OnNodeShutdown", "move"),
+    _of_units("OnQuorumLoss", "freeze"),
+    _of_units("MoveMode", "stop-first"),
+    _of_units("Failback", "no"),
+    _of_units("RogueCopy", "stop"),
+    _of_units("DependencyTimeoutSec", DEPENDENCY_TIMEOUT_DEFAULT),
 )
 
 
@@ -265,15 +242,3 @@ class Settings:
                 (name, parse), value = SCALAR_KEYS[row.key], getattr(self, row.field)
                 found[name] = value if isinstance(value, int) else parse(value)
         return found
-
-
-def render_defaults() -> str:
-    """Return the text of the shipped synod.conf: every setting as a comment, with its default."""
-    lines = ["# SPDX-License-Identifier: LGPL-2.1-or-later", "# See synod.conf(5); these are the defaults."]
-    section = ""
-    for setting in SETTINGS:
-        if setting.section != section:
-            section = setting.section
-            lines += ["", f"[{section}]"]
-        lines.append(f"#{setting.key}={setting.default_text}")
-    return "\n".join(lines) + "\n"
