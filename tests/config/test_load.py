@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from synod.config.load import host_below, load_units, parse_unit
+from synod.config.load import host_below, parse_unit
 from synod.config.specifiers import Host
+from tests.config.units import load_units
 
 ETC = "etc/systemd/system"
 USR = "usr/lib/systemd/system"

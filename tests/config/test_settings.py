@@ -4,12 +4,12 @@
 import pytest
 
 from synod.base.errors import ConfigError
-from synod.config.load import load_units
 from synod.config.schema import SETTINGS, Settings
 from synod.config.settings import load_host, load_settings, settings_files
 from synod.config.verify.linter import verify
 from synod.model.attributes import INFINITY
 from synod.model.spec import UnitSpec
+from tests.config.units import load_units
 
 ETC = "etc/synod"
 RUN = "run/synod"

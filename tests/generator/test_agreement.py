@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from synod.config import dropins, ini
 from synod.config.annotation import NAME_LENGTH_MAX, OWN_UNITS, parse_annotation
 from synod.config.keys import LIST_KEYS
-from synod.config.load import load_units
 from synod.config.specifiers import Host
+from tests.config.units import load_units
 
 HERE = Path(__file__).resolve().parent
 TREES = sorted(path for path in HERE.iterdir() if (path / "WHY").is_file())

@@ -43,7 +43,7 @@ from synod.model.commands import (
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.units.plan import decide, plan
-from synod.planner.whatif.explain import explain
+from tests.planner.decisions import explain
 
 
 class Stage:

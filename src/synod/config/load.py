@@ -6,16 +6,16 @@ The only reader of unit files in the package. Decides nothing but which files ar
 """
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from synod.base.ids import UnitName, is_unit_name
 from synod.config.annotation import Annotation, parse_annotation
-from synod.config.dropins import UnitFiles, UnitIndex, follow, scan
+from synod.config.dropins import UnitFiles, UnitIndex, follow
 from synod.config.finding import Finding, finding
 from synod.config.ini import FILE_BYTES_MAX, Assignment, IniFile, parse
-from synod.config.specifiers import Host, expand, split_name
+from synod.config.specifiers import Host, expand
 from synod.config.values import parse_boolean, words
 
 _NOWHERE = Host()
@@ -81,21 +81,6 @@ def host_below(root: Path) -> Host:
     return Host(host_name=name, machine_id=_first_line(root / "etc/machine-id"))
 
 
-def load_units(
-    root: Path, names: Iterable[str] | None = None, host: Host | None = None
-) -> dict[UnitName, LoadedUnit]:
-    """Read units from the unit directories below a root, by name; all of them when no names are given.
-
-    Masked units are included without files. Templates are left out of "all"; their instances that anything
-    names are in. An alias is loaded under the name that it stands for.
-    """
-    index = scan(root)
-    asked = tuple(names) if names is not None else _concrete(index)
-    host = host or host_below(root)
-    units = (load_unit(index, name, host) for name in sorted(asked) if is_unit_name(name))
-    return {unit.name: unit for unit in units}
-
-
 def load_unit(index: UnitIndex, name: str, host: Host) -> LoadedUnit:
     """Read one unit through an index of the unit directories."""
     files = index.find(name)
@@ -155,10 +140,6 @@ def _read(path: Path, root: Path, unit: str, findings: list[Finding]) -> IniFile
     except OSError as error:
         findings.append(finding("unreadable", str(error.strerror), file=str(path), unit=unit))
         return IniFile(path=str(path))
-
-
-def _concrete(index: UnitIndex) -> tuple[str, ...]:
-    return tuple(name for name in index.unit_names() if split_name(name).instance != "")
 
 
 def _first_line(path: Path) -> str:

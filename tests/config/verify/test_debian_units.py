@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from synod.config.load import load_units
 from synod.config.verify.linter import verify
+from tests.config.units import load_units
 
 PACKAGES = (
     "systemd", "systemd-container", "apt", "dbus", "dpkg", "e2fsprogs", "etcd-server", "man-db", "nftables",
