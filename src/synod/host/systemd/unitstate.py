@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final
 
+from pystemd.dbuslib import path_encode
+
 from synod.base.ids import UnitName
 from synod.base.usec import Usec
 from synod.host.systemd.shim import plain
 
 UNIT_PATH_PREFIX: Final = "/org/freedesktop/systemd1/unit/"
-
-_PLAIN: Final = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,13 +111,8 @@ def brief_state(
 @lru_cache(maxsize=4096)  # every signal of a job asks
 def unit_path(unit: str) -> str:
     """Return the object path of a unit: all but letters and digits become ``_`` and two hex digits."""
-    escaped = "".join(
-        char
-        if char in _PLAIN and not (position == 0 and char.isdigit())
-        else "".join(f"_{b:02x}" for b in char.encode())
-        for position, char in enumerate(unit)
-    )
-    return UNIT_PATH_PREFIX + (escaped or "_")
+    path: bytes = path_encode(UNIT_PATH_PREFIX.rstrip("/").encode(), unit.encode())
+    return path.decode()
 
 
 def job_of(properties: Mapping[str, Any]) -> tuple[int, str]:
