@@ -54,7 +54,9 @@ def test_the_socket_unit_of_the_manual_page(running: Cluster) -> None:
 
         running.ok(node, "systemctl", "start", "synod.socket")
         assert running.property(node, "synod.service", "ActiveState") == "inactive"
-        assert "node1" in running.ok(node, "synodctl", "list-nodes", "--timeout", "30s")
+        # The new agent answers at once, before it has caught up with the log: the list may be empty.
+        assert running.ok(node, "synodctl", "list-nodes", "--timeout", "30s").startswith("NODE ")
+        running.settle()
     finally:
         running.run(node, "systemctl", "disable", "synod.socket")
         running.run(node, "systemctl", "stop", "synod.socket", "synod.service")
