@@ -16,7 +16,7 @@ MUTATORS = {
     "add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "reverse",
     "setdefault", "sort", "update",
 }  # fmt: skip
-SHARED_RECORDS = {"jobs/": "jobs/request_state.py", "units/exclusive.py": "units/exclusive_state.py"}
+SHARED_RECORDS = {"jobs/": "jobs/request_state.py"}
 """Exceptions: the modules with this prefix may write the fields of the records in that module."""
 PROPERTY_SETTERS = {"self.log_core.is_reluctant"}
 """Exceptions: these assignments call a setter in the interface of the log."""

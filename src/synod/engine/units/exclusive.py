@@ -19,7 +19,7 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import Prepare
 from synod.engine.protocol.events import JobDone
-from synod.engine.units.exclusive_state import ExclusiveRun, inherited
+from synod.engine.units.exclusive_state import ExclusiveRun, RunState, inherited
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
@@ -92,8 +92,8 @@ class ExclusiveController:
         """Update the saved state of an exclusive unit."""
         run, known = self._runs.get(unit), self._saved.run(unit)
         stopped_by = self._barriers.stopped_by.get(unit)
-        is_pending = run.is_unsure if run is not None else unit in self._per_node.owed
-        begun = run.epoch if run is not None and run.has_begun else EPOCH_NONE
+        is_pending = run.attempt.is_unsure if run is not None else unit in self._per_node.owed
+        begun = run.epoch if run is not None and run.attempt.has_begun else EPOCH_NONE
         release = run.ending if run is not None else None
         progress = (known.begun_epoch, known.release) if isinstance(known, SavedExclusiveRun) else (0, None)
         if (stopped_by, is_pending, begun, release) != (known.stopped_by, known.is_start_pending, *progress):
@@ -120,11 +120,11 @@ class ExclusiveController:
             self._runs.pop(unit, None)
             return
         run = self._run(unit, grant.epoch)
-        if run.is_released or unit not in view.observed_units:
+        if run.state is RunState.RELEASING or unit not in view.observed_units:
             return
         if view.must_stop_exclusive:
             self._stop(unit, run, view.observed(unit))
-        if view.observed(unit).is_gone and run.job is None:
+        if view.observed(unit).is_gone and not run.has_job:
             self._release(unit, run, StopReason.STOPPED, "not annotated here any more")
 
     # Units that need a grant
@@ -138,7 +138,7 @@ class ExclusiveController:
             return
         self._rogues.forget(unit)
         run = self._run(unit, grant.epoch)
-        if run.is_released:
+        if run.state is RunState.RELEASING:
             return
         self._end_turn(unit, grant, seen)
         if self._is_unwanted(unit, grant):
@@ -147,11 +147,11 @@ class ExclusiveController:
             # The grant is kept: the lease may come back before somebody else may have it, and so may the
             # unit that this one went down with.
             self._stop(unit, run, seen)
-        elif not seen.is_gone or run.job is not None:
+        elif not seen.is_gone or run.has_job:
             self._accompany(unit, grant, run, seen)
         elif seen.load == "masked":
             self._gates.close(unit)  # its annotation is gone at the next reading, and the grant goes with it
-        elif run.was_tried or run.failure:
+        elif run.state is not RunState.WAITING or run.attempt.failure:
             self._ended(unit, run, seen)
         elif flaw := self._flaw(unit):
             self._release(unit, run, StopReason.STOPPED, flaw)
@@ -201,7 +201,8 @@ class ExclusiveController:
         return any(unit in units for units in self._deferred)
 
     def _start(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> None:
-        run.is_unsure = self._view.observed(hold_of(unit)).is_up or self._view.observed(unit).has_failed
+        has_old_traces = self._view.observed(hold_of(unit)).is_up or self._view.observed(unit).has_failed
+        run.attempt.note_unsure(is_unsure=has_old_traces)
         self._remember(unit)  # before the gate opens
         self._gates.set(unit, grant, is_open=True)
         if unit not in self._view.open_gates:
@@ -209,15 +210,14 @@ class ExclusiveController:
         self._barriers.forget_stopped_by(unit)
         if self._awaits_word(unit):
             return
-        run.was_tried, run.was_shut, run.is_overdue = True, False, False
-        run.job = self._view.jobs.run("start", unit, self._job_done)
+        run.start(self._view.jobs.run("start", unit, self._job_done))
         self._view.outbox.report(
             MessageId.UNIT_STARTED, PRIORITY_NOTICE, f"Starting '{unit}', granted by the cluster.", unit
         )
 
     def _prepare(self, unit: UnitName, run: ExclusiveRun) -> None:
         if not run.is_prepared:
-            run.is_prepared = True
+            run.note_prepared()
             self._view.outbox.put(Prepare(unit=unit))
 
     def _accompany(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> None:
@@ -227,10 +227,9 @@ class ExclusiveController:
         """
         if seen.is_unclear:
             return  # it may be on its way down: the gate stays as it is until there is news
-        run.is_unsure, run.is_inherited = run.is_unsure and seen.is_gone, False
-        run.ending = run.ending if run.is_being_stopped else None
-        is_ending = seen.job == "stop" or (seen.is_down and not seen.job and run.job is None)
-        if is_ending or run.is_being_stopped:
+        run.note_activity(seen)
+        is_ending = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
+        if is_ending or run.is_stopping:
             # The next start waits at the gate until nothing is left of this one.
             self._gates.close(unit)
         else:
@@ -240,30 +239,27 @@ class ExclusiveController:
             )
             is_open = is_open and (is_running or seen.is_up or self._start_locks.is_free(unit, grant))
             self._gates.set(unit, grant, is_open=is_open)
-            if unit not in self._view.open_gates:
-                run.was_shut = True
-            elif seen.is_up or seen.is_populated:
-                run.was_shut = run.is_overdue = False
-            elif not is_running and seen.is_down:
-                run.is_overdue = True
-            run.was_tried = run.was_tried or seen.is_up or unit in self._view.open_gates
-            run.was_up = run.was_up or seen.is_up
-        run.follow(seen)
+            is_open = unit in self._view.open_gates  # Gates may have refused
+            run.attempt.note_gate(seen, was_open=is_running, is_open=is_open)
+            if seen.is_up or is_open:
+                run.found_started()
+        run.note_progress(seen)
 
     def _take_down(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         told = self._view.row(unit).observed.get(self._view.me)  # by the agent before this one, perhaps
-        run.was_up = run.was_up or seen.is_up or told in UP_STATES
+        if seen.is_up or told in UP_STATES:
+            run.attempt.note_up()
         self._stop(unit, run, seen)
         if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_shutting_down:
             self._ask_to_stop(unit, run)
         # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
-        if (seen.is_gone or is_parked) and run.job is None:
+        if (seen.is_gone or is_parked) and not run.has_job:
             self._release(unit, run, StopReason.STOPPED, "stopped")
 
     def _stop(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         self._gates.close(unit)
-        run.begin_anew()
+        run.reset()
         if seen.is_gone or seen.is_unclear or seen.job in DOWN_JOBS:
             return
         is_new = unit in self._replaced and not (
@@ -271,14 +267,14 @@ class ExclusiveController:
         )
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
             pass  # a start job waits at the gate, where it says what is wanted; leftovers heed no job
-        elif run.job is not None or self._view.is_shutting_down or unit in self._view.stop_failed:
+        elif run.has_job or self._view.is_shutting_down or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
             # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
             self._ask_to_stop(unit, run)
 
     def _ask_to_stop(self, unit: UnitName, run: ExclusiveRun) -> None:
-        run.job, run.is_being_stopped = self._view.jobs.stop(unit, self._job_done), True
+        run.stop(self._view.jobs.stop(unit, self._job_done))
 
     def _ended(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
@@ -297,25 +293,26 @@ class ExclusiveController:
 
     def _conclude(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         """Say how a unit has ended, or have it started again."""
-        is_lost = run.is_inherited and not run.has_begun and self._has_left_no_trace(unit, seen)
-        if unit in self._barriers.stopped_by or run.is_unsure or is_lost:
+        attempt = run.attempt
+        is_lost = attempt.is_inherited and not attempt.has_begun and self._has_left_no_trace(unit, seen)
+        if unit in self._barriers.stopped_by or attempt.is_unsure or is_lost:
             # Also a start that failed while its provider was going down: it is made again with the provider.
-            run.begin_anew()
-            run.is_unsure = False
+            run.reset()
+            attempt.note_unsure(is_unsure=False)
             self._view.outbox.enqueue([unit])
-        elif run.ending is not None:
+        elif run.state is RunState.EXITED:
             pass
         elif self._was_skipped(unit, run, seen):
-            run.begin_anew()
-            run.was_shut = run.is_overdue = False
+            run.reset()
+            attempt.forget_skips()
             self._view.outbox.enqueue([unit])
-        elif run.has_failed(seen):
-            reason = run.failure or f"result '{seen.result}'"
-            run.ending = self._proof(unit, run, StopReason.FAILED, reason)
+        elif attempt.has_failed(seen):
+            reason = attempt.failure or f"result '{seen.result}'"
+            run.exited(self._proof(unit, run, StopReason.FAILED, reason))
         else:
             reason = "it is not running any more and nobody stopped it here"
-            run.ending = self._proof(unit, run, StopReason.FINISHED, reason)
-        run.is_inherited = False
+            run.exited(self._proof(unit, run, StopReason.FINISHED, reason))
+        attempt.note_evaluated()
 
     def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
         """Whether the agent that opened a gate may have ended before PID 1 had its start job.
@@ -332,9 +329,9 @@ class ExclusiveController:
         PID 1 tells that to whoever listens at that moment; of an end that no agent saw, the hold tells.
         """
         view = self._view
-        is_over = run.is_inherited and seen.active == "inactive" and not seen.was_skipped
+        is_over = run.attempt.is_inherited and seen.active == "inactive" and not seen.was_skipped
         is_over = is_over and view.observed(hold_of(unit)).is_up and not view.row(unit).has_been_up
-        return (seen.has_worked or is_over) and not run.was_up
+        return (seen.has_worked or is_over) and not run.attempt.was_up
 
     def _was_skipped(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
         """Whether a start may have met a gate that was closed for the want of something.
@@ -342,9 +339,10 @@ class ExclusiveController:
         That is a grant, a provider or a lease, and may be there meanwhile.
         """
         has_worked = self._has_worked(unit, run, seen)
-        is_clean = not run.has_failed(seen) and not has_worked
+        is_clean = not run.attempt.has_failed(seen) and not has_worked
         # A new agent has no lease at first.
-        was_closed = run.was_shut or run.is_overdue or (run.is_inherited and seen.was_skipped)
+        attempt = run.attempt
+        was_closed = attempt.was_shut or attempt.is_overdue or (attempt.is_inherited and seen.was_skipped)
         return is_clean and (was_closed or not self._start_check.may_start(unit, is_running=True))
 
     def _release(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> None:
@@ -353,11 +351,11 @@ class ExclusiveController:
     def _proof(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> Release:
         seen = self._view.observed(unit)
         has_worked = self._has_worked(unit, run, seen)
-        was_up = run.was_up or has_worked
+        was_up = run.attempt.was_up or has_worked
         return Release(
             unit=unit, node=self._view.me, epoch=run.epoch, ending=ending, reason=reason, was_up=was_up,
             was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
-            is_unclean=run.is_unclean(ending, seen),
+            is_unclean=run.attempt.is_unclean(ending, seen),
         )  # fmt: skip
 
     def _give_back(self, run: ExclusiveRun, proof: Release) -> None:
@@ -366,14 +364,14 @@ class ExclusiveController:
             return  # given back now, the grant would come again
         if self._view.jobs.is_stale(unit):
             return  # it is looked at again when it was read
-        run.is_released = True
+        run.release()
         self._barriers.forget_stopped_by(unit)
         text = f"'{unit}' is down ({proof.ending}: {proof.reason})."
         self._view.outbox.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:
             if change is None:
-                run.is_released = False
+                run.release_unknown()
                 self._view.outbox.enqueue([unit])
 
         self._proposals.put(proof, settled)
@@ -382,7 +380,7 @@ class ExclusiveController:
 
     def granted(self) -> Iterator[UnitName]:
         """Name the units whose gates may have to open at any moment."""
-        return (unit for unit, run in self._runs.items() if not run.is_released)
+        return (unit for unit, run in self._runs.items() if run.state is not RunState.RELEASING)
 
     @property
     def is_holding(self) -> bool:
@@ -412,29 +410,23 @@ class ExclusiveController:
     def passed(self, unit: UnitName) -> None:
         """Note that a start has waited at the gate until it was open."""
         if unit in self._runs:
-            self._runs[unit].is_overdue = False
+            self._runs[unit].attempt.note_gate_passed()
 
     def is_starting(self, unit: UnitName) -> bool:
         """Whether a start of an exclusive unit is under way that nobody asked for but the keeper."""
         run = self._runs.get(unit)
-        return run is not None and run.job is not None and not run.is_being_stopped
+        return run is not None and run.is_starting
 
     def forgive(self, unit: UnitName) -> None:
         """Forget a stop that a later word has overtaken, or may: what it takes down has not ended."""
         run = self._runs.get(unit)
         if run is not None:
-            run.begin_anew()
+            run.reset()
         self._view.outbox.enqueue([unit])
 
     def _job_done(self, done: JobDone) -> None:
         """Record the result of a start or stop job, unless the job belongs to an earlier grant."""
-        unit, result = done.unit.unit, done.result
+        unit = done.unit.unit
         run = self._runs.get(unit)
-        if run is None or run.job != done.job:
-            return
-        run.job, run.is_being_stopped = None, False
-        run.is_unsure = result == "unknown"
-        if result in ("failed", "timeout", "dependency", "error") and self._view.observed(unit).is_gone:
-            run.failure = done.text or f"its start job ended with result '{result}'"
-            if self._view.observed(unit).active == "failed":
-                run.failure = f"result '{self._view.observed(unit).result}'"
+        if run is not None and run.job == done.job:
+            run.job_done(done, self._view.observed(unit))

@@ -1,68 +1,160 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the keeper remembers of a unit for as long as this node holds its grant."""
+"""The state of an exclusive unit on the node that holds its grant; docs/state-machines.md draws it.
+
+RunState says how far the agent has got with the unit. Attempt holds the evidence from which the controller
+decides why a unit is down: it failed, it finished, or PID 1 skipped its start.
+"""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import Final
 
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.transitions import Transitions
 from synod.engine.context.view import EPOCH_NONE
+from synod.engine.protocol.events import JobDone
 from synod.model.commands import Desired, Release, StopReason
 from synod.model.rows import Row
 from synod.model.saved_state import SavedExclusiveRun, SavedRun
 from synod.model.unit_state import MOVING_STATES, RESTART_JOBS, LocalUnit
 
 
-@dataclass(slots=True)
-class ExclusiveRun:
-    """One unit's way through its present grant; while there is one, the node needs its fuse."""
+class RunState(Enum):
+    """The agent's progress with one grant, not the unit's ActiveState. synodctl(1) documents the values."""
 
-    epoch: Epoch
-    was_tried: bool = False
-    """Whether the gate was opened for it: from then on, being down means that it ended."""
-    job: int | None = None
-    """The start or stop job under way that the keeper asked for."""
-    is_being_stopped: bool = False
-    """Whether that job is a stop: what follows from it is nobody else's doing."""
+    WAITING = "waiting"
+    """No attempt and no job of the agent. If the unit is down, that does not count as an exit."""
+    STARTING = "starting"
+    """The agent's start job has not ended."""
+    START_ABORTED = "start-aborted"
+    """The agent's start job has not ended, but the agent has abandoned the attempt."""
+    RUNNING = "running"
+    """The unit was started or found up. If it is down, the controller must find out why."""
+    STOPPING = "stopping"
+    """The agent's stop job has not ended."""
+    EXITED = "exited"
+    """The unit failed or finished by itself, and the release is not proposed yet."""
+    FAILED_STOPPING = "failed-stopping"
+    """The unit failed, and the stop job for OnUnitFailure=stop has not ended."""
+    RELEASING = "releasing"
+    """The release is proposed. The controller drops the run when the grant is gone."""
+
+
+class RunInput(Enum):
+    """The causes of a change of RunState."""
+
+    START = auto()
+    """The controller asked PID 1 for a start job."""
+    STOP = auto()
+    """The controller asked PID 1 for a stop job."""
+    JOB_DONE = auto()
+    FOUND_STARTED = auto()
+    """The unit is up, or a start can pass its open gate, or an earlier agent started it."""
+    RESET = auto()
+    """The attempt is abandoned: the unit must stop, or it must be started again."""
+    EXIT = auto()
+    """The unit is down because it failed or finished."""
+    REVIVED = auto()
+    """The unit has a job or a process again before its release was proposed."""
+    REVIVED_AFTER_RESET = auto()
+    """The same, if the exit was the failure of a job that ended after a RESET."""
+    RELEASE = auto()
+    """The controller proposed the release of the grant."""
+    UNKNOWN_OUTCOME = auto()
+    """The release may not be committed. This input and the next two restore the previous state."""
+    UNKNOWN_OUTCOME_AFTER_START = auto()
+    UNKNOWN_OUTCOME_AFTER_EXIT = auto()
+
+
+RUN_TRANSITIONS: Final[Transitions[RunState, RunInput]] = Transitions({
+    RunState.WAITING: {
+        RunInput.START: RunState.STARTING,
+        RunInput.FOUND_STARTED: RunState.RUNNING,
+        RunInput.STOP: RunState.STOPPING,
+        RunInput.EXIT: RunState.EXITED,  # a job failed after the last RESET
+        RunInput.RELEASE: RunState.RELEASING,
+        RunInput.RESET: RunState.WAITING,
+    },
+    RunState.STARTING: {
+        RunInput.JOB_DONE: RunState.RUNNING,
+        RunInput.RESET: RunState.START_ABORTED,
+    },
+    RunState.START_ABORTED: {
+        RunInput.JOB_DONE: RunState.WAITING,
+        RunInput.FOUND_STARTED: RunState.STARTING,
+        RunInput.RESET: RunState.START_ABORTED,
+    },
+    RunState.RUNNING: {
+        RunInput.RESET: RunState.WAITING,
+        RunInput.EXIT: RunState.EXITED,
+        RunInput.RELEASE: RunState.RELEASING,  # the unit is down and has lost its annotation
+    },
+    RunState.STOPPING: {
+        RunInput.JOB_DONE: RunState.WAITING,
+        RunInput.RESET: RunState.STOPPING,
+    },
+    RunState.EXITED: {
+        RunInput.STOP: RunState.FAILED_STOPPING,
+        RunInput.RELEASE: RunState.RELEASING,
+        RunInput.REVIVED: RunState.RUNNING,
+        RunInput.REVIVED_AFTER_RESET: RunState.WAITING,
+        RunInput.RESET: RunState.WAITING,
+    },
+    RunState.FAILED_STOPPING: {
+        RunInput.JOB_DONE: RunState.EXITED,
+        RunInput.RESET: RunState.STOPPING,
+    },
+    RunState.RELEASING: {
+        RunInput.UNKNOWN_OUTCOME: RunState.WAITING,
+        RunInput.UNKNOWN_OUTCOME_AFTER_START: RunState.RUNNING,
+        RunInput.UNKNOWN_OUTCOME_AFTER_EXIT: RunState.EXITED,
+        RunInput.RESET: RunState.RELEASING,
+    },
+})  # fmt: skip
+
+_STARTING: Final = (RunState.STARTING, RunState.START_ABORTED)
+_STOPPING: Final = (RunState.STOPPING, RunState.FAILED_STOPPING)
+_WITH_JOB: Final = (*_STARTING, *_STOPPING)
+_STARTED: Final = (RunState.RUNNING, RunState.STARTING)
+_FAILED_RESULTS: Final = ("failed", "timeout", "dependency", "error")
+
+
+@dataclass(slots=True)
+class Attempt:
+    """Evidence about the latest attempt to run the unit. The fields are independent of each other."""
+
     was_shut: bool = False
-    """Whether the gate was closed, for the want of something, over a unit that runs or starts: PID 1 may
-    have skipped a start since. Closed behind a stop job it has skipped nothing.
+    """A start condition closed the gate while the unit ran or started, so PID 1 may have skipped a start.
+
+    A gate that is closed because of a stop job does not count.
     """
     is_overdue: bool = False
-    """Whether the gate was opened for a start that is not known to have waited for it. PID 1 may have
-    skipped that a moment before: at boot, or when the unit ran elsewhere, nothing waits.
+    """The gate opened for a start that is not known to have waited for it.
+
+    PID 1 may have skipped that start just before: at boot, or while the unit ran elsewhere, no job waits.
     """
     has_begun: bool = False
-    """Whether it was seen on its way up or down in this try, where no hold would tell of that; or up behind
-    a closed gate, which looks as if it had never been started.
+    """The next agent may count the unit as exited if it finds it down, even without a trace in its hold.
+
+    The unit was observed activating or deactivating, or up behind a closed gate.
     """
-    word: int = 0
-    """The entry of the last stop that this node has heard of, or a later one."""
-    was_up: bool = False
-    was_moving: bool = False
-    """Whether it was seen on its way up or down in any try: a failure is not that of an earlier grant."""
-    is_released: bool = False
-    failure: str = ""
-    is_prepared: bool = False
-    """Whether PID 1 was asked to load the unit before its turn."""
     is_unsure: bool = False
-    """Whether PID 1 may never have taken the last job, and nothing would show it: the call had no answer,
-    or the hold, or a failure, is still that of the run before.
+    """PID 1 may not have received the last job, and the unit's state would not show that.
+
+    The call had no reply, or the hold or the failed state is left over from the previous run.
     """
     is_inherited: bool = False
-    """Whether an earlier agent opened the gate, and this one has seen nothing of a start."""
-    ending: Release | None = None
-    """How it has ended by itself: what the log is to be told."""
-
-    def follow(self, seen: LocalUnit) -> None:
-        """Note whether the next agent may take it for an end, if it finds the unit down."""
-        is_moving = seen.active in MOVING_STATES
-        self.was_moving = self.was_moving or is_moving
-        is_free = self.was_tried and not self.was_shut and not seen.is_up
-        is_shut_in = self.was_tried and self.was_shut and seen.is_up
-        self.has_begun = is_shut_in or (is_free and (self.has_begun or is_moving))
+    """An earlier agent opened the gate, and this agent has observed no start."""
+    failure: str = ""
+    """Why the agent's last job failed; empty if it did not."""
+    was_up: bool = False
+    """The unit was up in this attempt or in an earlier attempt under the same grant."""
+    was_moving: bool = False
+    """The unit was activating or deactivating under this grant, so a failed state is not an older one."""
 
     def has_failed(self, seen: LocalUnit) -> bool:
-        """Whether a unit that is down failed in this try: a start that is skipped leaves an old failure."""
+        """Whether a unit that is down failed in this attempt. A skipped start keeps an old failed state."""
         is_old = seen.was_skipped and not self.was_up
         return bool(self.failure) or (seen.active == "failed" and not is_old)
 
@@ -70,20 +162,185 @@ class ExclusiveRun:
         """Whether a stop has left the unit failed."""
         return ending is StopReason.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
 
-    def is_overtaken(self, row: Row, seen: LocalUnit) -> bool:
-        """Note the log's word; return whether it is a stop that has come in the middle of a restart.
+    def note_unsure(self, *, is_unsure: bool) -> None:
+        """Record whether the loss of the next or the last job would go unnoticed."""
+        self.is_unsure = is_unsure
 
-        The second half of that would ask at the gate, and pass for a later wish.
+    def note_up(self) -> None:
+        """Record that the unit is up, or was up under an earlier agent."""
+        self.was_up = True
+
+    def note_activity(self, seen: LocalUnit) -> None:
+        """Record that the unit has a process or a job, or that the agent has asked for a job."""
+        self.is_unsure = self.is_unsure and seen.is_gone
+        self.is_inherited = False
+
+    def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
+        """Record whether PID 1 may have skipped a start, after the controller has set the gate."""
+        if not is_open:
+            self.was_shut = True
+        elif seen.is_up or seen.is_populated:
+            self.forget_skips()
+        elif not was_open and seen.is_down:
+            self.is_overdue = True
+        self.was_up = self.was_up or seen.is_up
+
+    def note_gate_passed(self) -> None:
+        """Record that a start waited at the gate until it opened."""
+        self.is_overdue = False
+
+    def note_progress(self, seen: LocalUnit, *, is_started: bool) -> None:
+        """Update ``has_begun`` and ``was_moving``. ``is_started`` is false after a reset."""
+        is_moving = seen.active in MOVING_STATES
+        self.was_moving = self.was_moving or is_moving
+        if seen.is_up:
+            self.has_begun = is_started and self.was_shut
+        else:
+            self.has_begun = is_started and not self.was_shut and (self.has_begun or is_moving)
+
+    def note_result(self, done: JobDone, seen: LocalUnit) -> None:
+        """Record the result of the agent's start or stop job."""
+        self.is_unsure = done.result == "unknown"
+        if done.result in _FAILED_RESULTS and seen.is_gone:
+            self.failure = done.text or f"its start job ended with result '{done.result}'"
+            if seen.active == "failed":
+                self.failure = f"result '{seen.result}'"
+
+    def note_evaluated(self) -> None:
+        """Record that the controller has decided why the unit is down."""
+        self.is_inherited = False
+
+    def forget_skips(self) -> None:
+        """Forget that PID 1 may have skipped a start."""
+        self.was_shut = self.is_overdue = False
+
+    def reset(self) -> None:
+        """Forget the evidence that would make a unit that is down count as exited."""
+        self.is_inherited, self.has_begun, self.failure = False, False, ""
+
+
+@dataclass(slots=True)
+class ExclusiveRun:
+    """One unit under one grant of this node. While a run exists, the node needs its watchdog.
+
+    The methods that change the state raise AssertionError if RUN_TRANSITIONS lacks the transition.
+    """
+
+    epoch: Epoch
+    word: int = 0
+    """Log index of the last stop request that this run has handled, or a later index."""
+    attempt: Attempt = field(default_factory=Attempt)
+    state: RunState = RunState.WAITING
+    origin: RunState = RunState.WAITING
+    """WAITING or RUNNING: the state that the run left for EXITED or RELEASING. It may return there."""
+    job: int | None = None
+    """Number of the agent's unfinished job, in the four states that have such a job."""
+    ending: Release | None = None
+    """The release that reports the exit: in EXITED and FAILED_STOPPING, and in RELEASING after them."""
+    is_prepared: bool = False
+    """PID 1 was asked to load the unit ahead of its start."""
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the agent's start job is unfinished."""
+        return self.state in _STARTING
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the agent's stop job is unfinished."""
+        return self.state in _STOPPING
+
+    @property
+    def has_job(self) -> bool:
+        """Whether a start or stop job of the agent is unfinished."""
+        return self.state in _WITH_JOB
+
+    def start(self, job: int) -> None:
+        """Begin an attempt with the start job ``job``."""
+        self._advance(RunInput.START)
+        self.job = job
+        self.attempt.forget_skips()
+
+    def stop(self, job: int) -> None:
+        """Wait for the stop job ``job``."""
+        self._advance(RunInput.STOP)
+        self.job = job
+
+    def job_done(self, done: JobDone, seen: LocalUnit) -> None:
+        """Take the result of the job that was passed to start() or stop()."""
+        self._advance(RunInput.JOB_DONE)
+        self.job = None
+        self.attempt.note_result(done, seen)
+
+    def found_started(self) -> None:
+        """Count the unit as started, whoever started it."""
+        if self.state not in _STARTED:
+            self._advance(RunInput.FOUND_STARTED)
+
+    def note_activity(self, seen: LocalUnit) -> None:
+        """Record that the unit has a process or a job. That cancels an exit which is not proposed yet."""
+        self.attempt.note_activity(seen)
+        if self.state is RunState.EXITED:
+            was_started = self.origin is RunState.RUNNING
+            self._advance(RunInput.REVIVED if was_started else RunInput.REVIVED_AFTER_RESET)
+            self.ending = None
+
+    def note_progress(self, seen: LocalUnit) -> None:
+        """Record whether the next agent may count the unit as exited if it finds it down."""
+        state = self.origin if self.state is RunState.FAILED_STOPPING else self.state
+        self.attempt.note_progress(seen, is_started=state in _STARTED)
+
+    def reset(self) -> None:
+        """Abandon the attempt: from now on a unit that is down has not exited. A job is not canceled."""
+        self._advance(RunInput.RESET)
+        self.origin, self.ending = RunState.WAITING, None
+        self.attempt.reset()
+
+    def exited(self, ending: Release) -> None:
+        """Record that the unit failed or finished; ``ending`` will report that to the log."""
+        self.origin, self.ending = self.state, ending
+        self._advance(RunInput.EXIT)
+
+    def release(self) -> None:
+        """Record that the release of the grant is proposed."""
+        if self.state is not RunState.EXITED:
+            self.origin = self.state
+        self._advance(RunInput.RELEASE)
+
+    def release_unknown(self) -> None:
+        """Return to the state before release(), so that the controller decides again."""
+        if self.ending is not None:
+            self._advance(RunInput.UNKNOWN_OUTCOME_AFTER_EXIT)
+        elif self.origin is RunState.RUNNING:
+            self._advance(RunInput.UNKNOWN_OUTCOME_AFTER_START)
+        else:
+            self._advance(RunInput.UNKNOWN_OUTCOME)
+
+    def note_prepared(self) -> None:
+        """Record that PID 1 was asked to load the unit."""
+        self.is_prepared = True
+
+    def is_overtaken(self, row: Row, seen: LocalUnit) -> bool:
+        """Take note of a new stop request in the log; return whether it arrived during a restart job.
+
+        The start half of that job would ask at the gate, and count as a later start request.
         """
         if row.desired is not Desired.STOPPED or row.revision == self.word or seen.is_unclear:
             return False
         self.word = row.revision
-        return seen.job in RESTART_JOBS and self.job is None
+        return seen.job in RESTART_JOBS and not self.has_job
 
-    def begin_anew(self) -> None:
-        """Forget the last try: that the unit is down does not mean that it has ended."""
-        self.was_tried, self.is_inherited, self.failure, self.ending = False, False, "", None
-        self.has_begun = False
+    def _advance(self, cause: RunInput) -> None:
+        self.state = RUN_TRANSITIONS.next(self.state, cause)
+
+
+def _started_earlier(epoch: Epoch, attempt: Attempt, ending: Release | None = None) -> ExclusiveRun:
+    """Return the run of a unit that an earlier agent started, and whose exit it may have recorded."""
+    run = ExclusiveRun(epoch, attempt=attempt)
+    run.found_started()
+    if ending is not None:
+        run.exited(ending)
+    return run
 
 
 def inherited(
@@ -91,18 +348,16 @@ def inherited(
 ) -> dict[UnitName, ExclusiveRun]:
     """Return how far an earlier agent has got, by the gates that it left open and by its memos."""
     granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
-    courses = {
-        unit: ExclusiveRun(epoch, was_tried=True, is_inherited=True) for unit, epoch in granted.items()
-    }
+    courses = {unit: _started_earlier(epoch, Attempt(is_inherited=True)) for unit, epoch in granted.items()}
     for unit, record in saved.items():
         begun = record.begun_epoch if isinstance(record, SavedExclusiveRun) else EPOCH_NONE
         if begun and gates.get(unit, begun) == begun:
-            courses[unit] = ExclusiveRun(begun, was_tried=True, is_inherited=True, has_begun=True)
+            courses[unit] = _started_earlier(begun, Attempt(is_inherited=True, has_begun=True))
         if record.is_start_pending and unit in courses:
-            courses[unit].is_unsure = True
+            courses[unit].attempt.note_unsure(is_unsure=True)
         ending = record.release if isinstance(record, SavedExclusiveRun) else None
         if ending is None or (ending.unit, ending.node) != (unit, node):
             continue  # one that was copied here would give back the grant of a copy that may run
         if gates.get(unit, ending.epoch) == ending.epoch:
-            courses[unit] = ExclusiveRun(ending.epoch, was_tried=True, ending=ending)
+            courses[unit] = _started_earlier(ending.epoch, Attempt(), ending)
     return courses
