@@ -31,6 +31,7 @@ from synod.engine.peer_router import PeerRouter
 from synod.engine.protocol import events
 from synod.engine.protocol.effects import Effect, LogClosed
 from synod.engine.protocol.messages import LeaseReply
+from synod.engine.units.exclusive_state import RunState
 from synod.log.protocol import events as log_events
 from synod.log.protocol.effects import Committed, Install
 from synod.log.protocol.events import Answered
@@ -113,6 +114,10 @@ class Node:
     def start_check(self) -> StartCheck:
         """Why each unit may start, has to wait, or cannot start."""
         return self._components.start_check
+
+    def run_state(self, unit: UnitName) -> RunState | None:
+        """Return the state of an exclusive unit on this node; None unless this node holds its grant."""
+        return self._components.exclusive.run_state(unit)
 
     @property
     def lease(self) -> Lease:

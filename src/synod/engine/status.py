@@ -145,7 +145,14 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
         "found": [str(name) for name in sorted(row.found)],
         "failure": failure,
         "failures": {str(name): fail_count.count for name, fail_count in sorted(row.fail_counts.items())},
+        "local_run_state": _local_run_state(node, unit),
     }
+
+
+def _local_run_state(node: Node, unit: UnitName) -> Json:
+    """Return the run state with this node's name: it is not replicated, so other holders' are unknown."""
+    state = node.run_state(unit)
+    return None if state is None else {"node": node.view.me, "state": state.value}
 
 
 def _spec(row: Row) -> Json:

@@ -45,6 +45,11 @@ def test_the_wrong_node_says_where_it_runs(running: Cluster) -> None:
         in running.run("node3", "systemctl", "status", "web.service").stdout
     )
     assert running.active("web.service") == ["node2"]
+    expected = [None, {"node": "node2", "state": "running"}, None]
+    running.wait(
+        lambda: [running.show("web.service", node).get("local_run_state") for node in NODES] == expected,
+        "only the node that holds the grant shows a run state",
+    )
 
 
 def test_starting_twice_restarts_nothing(running: Cluster) -> None:

@@ -378,6 +378,11 @@ class ExclusiveController:
 
     # What others ask and tell
 
+    def run_state(self, unit: UnitName) -> RunState | None:
+        """Return the state of an exclusive unit under this node's current grant; None if there is none."""
+        run, grant = self._runs.get(unit), self._view.grant(unit)
+        return run.state if run is not None and grant is not None and run.epoch == grant.epoch else None
+
     def granted(self) -> Iterator[UnitName]:
         """Name the units whose gates may have to open at any moment."""
         return (unit for unit, run in self._runs.items() if run.state is not RunState.RELEASING)
