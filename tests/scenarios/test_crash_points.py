@@ -425,7 +425,7 @@ def test_a_saved_state_from_another_node_gives_back_no_grant() -> None:
     """Two instances may have one epoch."""
     ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=StopReason.FAILED)
     saved_states = {u("db"): SavedExclusiveRun(release=ending)}
-    assert inherited(NodeName("a"), {}, saved_states)[u("db")].ending == ending
+    assert inherited(NodeName("a"), {}, saved_states)[u("db")].exit_report == ending
     assert inherited(NodeName("b"), {}, saved_states) == {}
 
 

@@ -65,7 +65,7 @@ def compared_for_a_stop(width: int) -> int:
     with cProfile.Profile() as calls:
         systemctl(world, "b", "stop", names[1])
         world.run(SEC)
-    return sum(one.callcount for one in calls.getstats() if one.code is Reporter._is_news.__code__)
+    return sum(one.callcount for one in calls.getstats() if one.code is Reporter._is_unreported.__code__)
 
 
 def test_a_report_skips_unchanged_units() -> None:

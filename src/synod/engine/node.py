@@ -289,7 +289,7 @@ class Node:
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
             # An earlier agent requested this stop job, so this agent gets no result for it.
             self._components.stop_failures.survived_stop(unit.unit)
-            self._components.per_node.resists(unit.unit)
+            self._components.per_node.reopen_request(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
         self.view.outbox.enqueue([subject_of(unit.unit)])
         self._components.barriers.advance_served()
@@ -349,7 +349,7 @@ class Node:
                 components.drift.reconcile(unit)
                 components.stop_failures.reconcile(unit)
                 components.reporter.recheck(unit)
-                if components.per_node.has_seen_to(unit):
+                if components.per_node.is_handled(unit):
                     components.reporter.stays_down(unit)
 
     # Effects of the log

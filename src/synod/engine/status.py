@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node answers to questions: plain values, in the shapes that synodctl(1) promises scripts."""
+"""Builds a node's replies to queries: plain values in the JSON shapes that synodctl(1) documents."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
@@ -19,7 +19,7 @@ from synod.model.tickets import Ticket, lack
 from synod.planner.whatif.explain import as_data
 
 PAIR: Final = 2
-"""Nodes of a failover pair, which needs a third voice or fence devices (safety rule 7.4)."""
+"""Nodes of a failover pair, which needs a third voter or fence devices (safety rule 7.4)."""
 
 Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
@@ -50,10 +50,10 @@ def _role(node: Node, row: NodeRow) -> str:
 
 
 def _node_state(node: Node, row: NodeRow) -> str:
-    is_near = row.name == node.view.me or row.name in node.view.connected
+    is_connected = row.name == node.view.me or row.name in node.view.connected
     if row.state is NodeState.ONLINE and row.is_drained:
         return "drained"
-    if row.state is NodeState.ONLINE and (not is_near or node.suspicions.accusers(row.name)):
+    if row.state is NodeState.ONLINE and (not is_connected or node.suspicions.accusers(row.name)):
         return "suspect"
     return row.state.value
 
@@ -69,7 +69,7 @@ def _unit(node: Node, row: Row) -> dict[str, Json]:
         name: state for name, state in row.observed.items() if state != "inactive" and name not in holders
     }
     states = dict.fromkeys(holders, "active") | observed
-    # What a lost node last said of itself is no news of it.
+    # The last report of a lost node is outdated.
     lost = [name for name in states if node.state.nodes[name].state is NodeState.LOST]
     states |= dict.fromkeys(lost, "unknown")
     instances: list[Json] = [{"node": name, "state": states[name], "role": ""} for name in sorted(states)]
@@ -91,18 +91,18 @@ def _conflict(node: Node, row: Row) -> str:
 
 
 def _reason(node: Node, row: Row) -> str:
-    """Say where a unit runs or why not, and what nodes disagree about."""
-    said = _conflict(node, row) or node.start_check.evaluate(row.unit).text
+    """Return where a unit runs or why it does not, and any disagreement between nodes about it."""
+    text = _conflict(node, row) or node.start_check.evaluate(row.unit).text
     if row.spec is not None and not row.spec.is_managed and row.grants:
-        said = f"{said}; with Manage=no the cluster neither moves, stops nor recovers it"
+        text = f"{text}; with Manage=no the cluster neither moves, stops nor recovers it"
     if row.is_frozen and row.grants:
-        said = f"{said}; it is not started again without {lack(row, node.state.tickets)}"
+        text = f"{text}; it is not started again without {lack(row, node.state.tickets)}"
     others = adoption.differing(row, node.state.specs)
     if not others:
-        return said
+        return text
     have = "have" if len(others) > 1 else "has"
     drift = f"{', '.join(others)} {have} another annotation and may not start it"
-    return f"{said}; {drift}; to choose that: synodctl adopt {row.unit} --from {others[0]}"
+    return f"{text}; {drift}; to choose that: synodctl adopt {row.unit} --from {others[0]}"
 
 
 def list_tickets(node: Node) -> list[Json]:
@@ -180,7 +180,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
 
 
 def status(node: Node, trouble: str = "") -> dict[str, Json]:
-    """Describe the cluster as this node sees it; ``trouble`` is what is wrong with this host."""
+    """Describe the cluster as this node sees it; ``trouble`` describes a problem of this host, if any."""
     alarms: list[Json] = [
         {"index": index, "node": alarm.node, "unit": alarm.unit, "text": alarm.text}
         for index, alarm in node.state.alarms
@@ -207,7 +207,7 @@ def status(node: Node, trouble: str = "") -> dict[str, Json]:
 
 
 def _warnings(node: Node) -> list[Json]:
-    """Say what is wrong with the cluster as it stands, whether or not anything has happened yet."""
+    """Return the problems of the cluster's current state, even if they have had no effect yet."""
     nodes = node.state.nodes
     if node.trouble:
         return [node.trouble]
@@ -227,16 +227,16 @@ def _warnings(node: Node) -> list[Json]:
         return []
     text = f"without {', '.join(stuck)} no majority of voters is left, and nothing is taken over"
     if len(running) == PAIR:
-        cure = (
+        hint = (
             "add a node, or one with: synodctl join --role witness; or give each a fence device for the "
             "other, see synod.fence(5)"
         )
-        text = f"{' and '.join(running)} are no failover pair: {text}; {cure}"
+        text = f"{' and '.join(running)} are no failover pair: {text}; {hint}"
     return [text]
 
 
 def _tie(node: Node) -> str:
-    """Say what one of two voters waits for that does not hear the other; empty when there is no tie."""
+    """Return why a voter in a pair that cannot reach its peer is waiting; empty if there is no tie."""
     electors = node.log_core.electors
     others = [name for name in electors if name != node.view.me and name not in node.view.connected]
     if len(electors) != PAIR or node.view.me not in electors or not others:
@@ -251,7 +251,7 @@ def _tie(node: Node) -> str:
 
 
 def list_bounds(node: Node) -> list[Json]:
-    """Say how long each exclusive unit may be away when its node loses its power; spans are microseconds."""
+    """Return how long each exclusive unit may be down when its node loses power, in microseconds."""
     return [
         {
             "unit": bound.unit,

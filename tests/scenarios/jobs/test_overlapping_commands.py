@@ -223,11 +223,11 @@ def test_a_turn_that_is_being_given_back_lets_nothing_start() -> None:
     world.systemctl("c", "start", u("web"))
     world.run(SLOW_USEC // 2)
     node = node_of(world, "c")
-    turns, grant = node._components.exclusive._start_locks, node.view.grant(u("web"))
+    locks, grant = node._components.exclusive._start_locks, node.view.grant(u("web"))
     assert grant is not None
-    assert turns.is_free(u("web"), grant)
-    turns.end(u("web"), grant)
-    assert not turns.is_free(u("web"), grant)
+    assert locks.try_acquire(u("web"), grant)
+    locks.release(u("web"), grant)
+    assert not locks.try_acquire(u("web"), grant)
 
 
 def test_the_first_instance_that_is_up_does_not_end_the_turn_of_the_second() -> None:

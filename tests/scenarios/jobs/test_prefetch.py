@@ -98,6 +98,6 @@ def test_the_watchdog_of_a_first_start_is_no_reason_to_look_at_all_units() -> No
         with cProfile.Profile() as profile:
             assert systemctl(world, "b", "start", "web").status == 0
         counts = {getattr(one.code, "co_name", ""): one.callcount for one in profile.getstats()}
-        return counts["_look_exclusive"]
+        return counts["_reconcile_annotated"]
 
     assert looks(50) < looks(0) + 50

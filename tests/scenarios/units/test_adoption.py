@@ -19,10 +19,10 @@ def start_plain(world: World, nodes: str, name: str = "db") -> None:
     assert where(world, name) == nodes
 
 
-# What ran before
+# Pre-existing instances
 
 
-def test_what_runs_when_it_is_annotated_is_granted_in_place() -> None:
+def test_a_unit_that_runs_when_it_is_annotated_is_granted_in_place() -> None:
     world = cluster()
     start_plain(world, "b")
     annotate(world, spec("db"))
@@ -35,7 +35,7 @@ def test_what_runs_when_it_is_annotated_is_granted_in_place() -> None:
     becomes(world, lambda: where(world, "db") in ("a", "c"), "it has moved")
 
 
-def test_what_runs_when_the_cluster_is_founded_is_granted_in_place() -> None:
+def test_a_unit_that_runs_when_the_cluster_is_founded_is_granted_in_place() -> None:
     world = World(0, "abc", [])
     for machine in world.machines.values():
         machine.power_on()
@@ -48,7 +48,7 @@ def test_what_runs_when_the_cluster_is_founded_is_granted_in_place() -> None:
     becomes(world, lambda: len(row(world, "web").grants) == 1, "web is granted")
     assert (where(world, "db"), where(world, "web")) == ("a", "a")
     assert (runs(world, "db"), runs(world, "web")) == (1, 1)
-    # The order holds for what was adopted as well.
+    # The order holds for adopted units as well.
     assert synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True)).status == 0
     assert (where(world, "db"), where(world, "web")) == ("", "")
 
@@ -101,7 +101,7 @@ def test_a_copy_that_is_annotated_later_is_no_rogue() -> None:
     annotate(world, spec("db"), "bc")
     assert (where(world, "db"), runs(world, "db")) == ("ab", 2)
     assert [text for text in alarms(world, "db") if "conflict" in text]
-    # What fails is not placed anew beside the copy that was found: that one takes its place.
+    # The failed instance is not placed again: the pre-existing instance takes over its grant.
     world["a"].services.crash(u("db"))
     becomes(world, lambda: [grant.node for grant in row(world, "db").grants.values()] == [B], "b is granted")
     assert (where(world, "db"), runs(world, "db")) == ("b", 2)

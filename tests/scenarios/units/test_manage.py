@@ -42,7 +42,7 @@ def reason(world: World) -> str:
 
 
 def stays_down(world: World, why: str) -> None:
-    """See that db stays down, that it is said why, and that a start brings it back."""
+    """Check that db stays down, that the reason is shown, and that a start brings it back."""
     world.run(20 * SEC)
     assert where(world, "db") == ""
     assert why in reason(world)
@@ -52,7 +52,7 @@ def stays_down(world: World, why: str) -> None:
     assert len(where(world, "db")) == 1
 
 
-def test_what_fails_is_not_recovered() -> None:
+def test_a_failed_unit_is_not_recovered() -> None:
     world, home = running(ALONE)
     assert "with Manage=no the cluster neither moves, stops nor recovers it" in reason(world)
     world[home].services.crash(u("db"))
@@ -89,7 +89,7 @@ def test_it_makes_no_room() -> None:
     assert where(world, "web") == "abc".replace(home, "")
 
 
-def test_it_does_not_go_along() -> None:
+def test_it_does_not_follow_a_colocated_unit() -> None:
     world, home = running(spec("db"), spec("web", colocate_with="db", is_managed=False))
     systemctl(world, "a", "start", "web")
     assert where(world, "web") == home
@@ -115,7 +115,7 @@ def test_it_is_not_upheld() -> None:
     assert where(world, "db") == ""
 
 
-def test_what_administrators_say_counts() -> None:
+def test_requests_of_administrators_are_carried_out() -> None:
     world, home = running(ALONE)
     assert systemctl(world, home, "stop", "db").status == 0
     world.run(5 * SEC)
@@ -125,7 +125,7 @@ def test_what_administrators_say_counts() -> None:
     assert row(world, "db").failure is None
 
 
-def test_nobody_waits_for_what_has_lost_its_company_and_is_not_moved() -> None:
+def test_nobody_waits_for_a_unit_that_has_lost_its_colocated_unit_and_is_not_moved() -> None:
     """app goes with the instance of db on its node, and that has failed for good."""
     db, app = on("db", "a", "b", instances=None), spec(
         "app", is_managed=False, prefer="a:9", requires="db", after="db", colocate_with="db",

@@ -59,17 +59,17 @@ def test_each_restart_counts_though_it_is_never_seen_down(start_usec: int, insta
 
 
 def test_the_log_gets_one_entry_for_one_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    world, told = watched(stop_usec=MSEC), list[UnitExited]()
+    world, reports = watched(stop_usec=MSEC), list[UnitExited]()
 
     def note(**fields: Any) -> UnitExited:
-        told.append(UnitExited(**fields))
-        return told[-1]
+        reports.append(UnitExited(**fields))
+        return reports[-1]
 
     monkeypatch.setattr(on_exit, "UnitExited", note)
     behave(world, "web", start_usec=MSEC)
     systemctl(world, "a", "restart", "web")
     world.run(SEC)
-    assert len(told) == 1
+    assert len(reports) == 1
 
 
 def test_a_restart_that_is_cancelled_in_time_is_no_end() -> None:
@@ -97,7 +97,7 @@ def test_a_restart_that_becomes_a_stop_is_one_end() -> None:
 
 @CAUSES
 @pytest.mark.parametrize("stop_usec", [600 * MSEC, 4 * SEC])
-def test_the_next_agent_tells_of_it_once(stop_usec: int, node: str, verb: str, name: str) -> None:
+def test_the_next_agent_reports_the_exit_once(stop_usec: int, node: str, verb: str, name: str) -> None:
     """The end comes while there is none, or after it has begun."""
     world = watched(stop_usec=stop_usec)
     world.systemctl(node, verb, u(name))
@@ -119,7 +119,7 @@ def test_the_next_agent_reads_the_unit_first() -> None:
 
 
 def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:
-    """Its streams are gone by then: what is on its way may arrive, and count twice."""
+    """Its streams are gone by then: a proposal in transit may arrive, and count twice."""
     world = watched(stop_usec=1300 * MSEC)
     world.systemctl("a", "restart", u("web"))
     world.run(200 * MSEC)

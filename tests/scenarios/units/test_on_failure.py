@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""OnUnitFailure=: what becomes of a unit that has failed, and of those that need it."""
+"""OnUnitFailure=: the handling of a failed unit and of its dependents."""
 
 import pytest
 
@@ -53,7 +53,7 @@ def reason(world: World, name: str = "db") -> str:
 
 
 @pytest.mark.parametrize("reaction", [STOP, IGNORE])
-def test_what_has_failed_stays_down_until_somebody_starts_it(reaction: Reaction) -> None:
+def test_a_failed_unit_stays_down_until_somebody_starts_it(reaction: Reaction) -> None:
     world = running(spec("db", when_failed=reaction))
     home = crash(world)
     world.run(20 * SEC)
@@ -91,7 +91,7 @@ def test_other_instances(reaction: Reaction, left: int, seed: int) -> None:
 ], ids=str)  # fmt: skip
 @pytest.mark.parametrize("home", "ab")
 @pytest.mark.parametrize(("reaction", "left"), [(STOP, ""), (IGNORE, "x")])
-def test_who_needs_it(keys: dict[str, str], home: str, reaction: Reaction, left: str) -> None:
+def test_dependents(keys: dict[str, str], home: str, reaction: Reaction, left: str) -> None:
     """As with a stop it takes them along, and they come back with it; else they run on as on one node."""
     world = running(on("db", "a", when_failed=reaction), on("web", home, after="db", **keys), start="db web")
     assert where(world, "web") == home
@@ -110,7 +110,7 @@ def test_upheld_or_not_it_stays_down() -> None:
     assert (where(world, "db"), len(where(world, "web"))) == ("", 1)
 
 
-def test_what_systemd_restarts_has_not_failed() -> None:
+def test_a_unit_that_systemd_restarts_has_not_failed() -> None:
     world = cluster(spec("db", when_failed=STOP))
     behave(world, "db", restart_usec=SEC)
     world.run(3 * SEC)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Conflicts= with what runs everywhere: no grant tells of an instance, so it starts only after its claim."""
+"""Conflicts= with a per-node unit: no grant records an instance, so it starts only after its claim."""
 
 from dataclasses import replace
 
@@ -53,7 +53,7 @@ def have_met(order: Order) -> bool:
     return False
 
 
-def test_a_claim_starts_one_instance_and_is_no_word() -> None:
+def test_a_claim_starts_one_instance_and_is_no_start_request() -> None:
     world = conflicts(1)
     assert systemctl(world, "c", "start", "db").status == 0
     world.run(SEC)
@@ -63,7 +63,7 @@ def test_a_claim_starts_one_instance_and_is_no_word() -> None:
 @CONFLICT_KINDS
 @pytest.mark.parametrize("has_run", [False, True])
 def test_a_node_that_is_cut_off_starts_no_instance(instances: int | None, has_run: bool) -> None:
-    """Seed 67621: it had not heard that the rival runs."""
+    """Seed 67621: the node did not know that the conflicting unit was running."""
     world = conflicts(instances)
     if has_run:
         synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True))
@@ -127,7 +127,7 @@ def test_of_two_starts_at_once_one_wins(instances: int | None, msec: int) -> Non
 
 
 @pytest.mark.parametrize("msec", range(0, 300, 20))
-def test_an_end_is_not_told_while_the_next_start_may_have_passed_the_gate(msec: int) -> None:
+def test_an_exit_is_not_reported_while_the_next_start_may_have_passed_the_gate(msec: int) -> None:
     world = conflicts(1)
     order = Order(world)
     systemctl(world, "c", "start", "db")
@@ -163,7 +163,7 @@ def test_a_start_is_not_lost_to_the_gate_that_closes_after_the_run_before(
     step = world.step
 
     def read_late(machine: Machine, event: Event) -> tuple[Effect, ...]:
-        """As on a real node: what a unit has only passed through is not seen."""
+        """As on a real node: transient states of a unit are not observed."""
         if isinstance(event, UnitObserved | UnitRefreshed):
             event = replace(event, unit=machine.services.show(event.unit.unit))
         return step(machine, event)
@@ -183,8 +183,8 @@ def test_a_stop_of_a_start_that_waits_for_the_conflicting_unit_is_not_undone() -
     assert (start.status, where(world, "db"), row(world, "db").is_wanted) == (1, "", False)
 
 
-def test_a_claim_is_made_again_after_the_news_of_its_end_was_lost() -> None:
-    """The log has the claim of the start before, and nothing else would be told."""
+def test_a_claim_is_made_again_after_the_report_of_its_end_was_lost() -> None:
+    """The log has the claim of the previous start, and no other change would be reported."""
     world = conflicts(1)
     behave(world, "db", start_usec=SEC, failures=1)
     world.systemctl("c", "start", u("db"))
@@ -198,8 +198,8 @@ def test_a_claim_is_made_again_after_the_news_of_its_end_was_lost() -> None:
     assert world.wait(start).status == 0
 
 
-def test_a_claim_does_not_count_while_the_news_of_its_end_is_on_its_way() -> None:
-    """The others hear of that end, and start the rival; the node itself hears nothing."""
+def test_a_claim_does_not_count_while_the_report_of_its_end_is_unsettled() -> None:
+    """The others apply that report and start the conflicting unit; the node itself receives nothing."""
     world = conflicts(1)
     order = Order(world)
     systemctl(world, "c", "start", "db")
@@ -232,7 +232,7 @@ def test_the_gate_ends_with_a_start_that_waited_for_its_claim(verb: str, has_quo
 
 
 def runs_without_its_annotation(before: str) -> World:
-    """Return rivals of which db runs on c, where its annotation is taken away; the others change theirs."""
+    """Return a cluster in which db runs on c and loses its annotation there; the others change theirs."""
     db = on("db", "c", instances=1 if before == "granted" else None)
     world = cluster(db, on("web", "a", conflicts="db"))
     systemctl(world, "c", "start", "db")
@@ -251,7 +251,7 @@ BEFORE = pytest.mark.parametrize("before", ["as it is", "changed", "granted"])
 
 @BEFORE
 def test_the_end_of_a_lease_proves_nothing_of_an_instance_that_has_lost_its_annotation(before: str) -> None:
-    """Seed 42932: no fuse burns for it."""
+    """Seed 42932: no watchdog is armed for it."""
     world = runs_without_its_annotation(before)
     cut_off(world, "c")
     world.systemctl("a", "start", u("web"))
@@ -259,11 +259,11 @@ def test_the_end_of_a_lease_proves_nothing_of_an_instance_that_has_lost_its_anno
     assert (where(world, "db"), where(world, "web")) == ("c", "")
     world["c"].power_cut()
     assert synodctl(world, "a", ConfirmOff(node=NodeName("c"))).status == 0
-    becomes(world, lambda: where(world, "web") == "a", "the rival starts")
+    becomes(world, lambda: where(world, "web") == "a", "the conflicting unit starts")
 
 
 @BEFORE
-def test_its_end_is_told_all_the_same(before: str) -> None:
+def test_its_exit_is_still_reported(before: str) -> None:
     world = runs_without_its_annotation(before)
     systemctl(world, "c", "stop", "db")
     assert systemctl(world, "a", "start", "web").status == 0

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What runs everywhere is still wanted when its last instance has failed, or systemctl has stopped it.
+"""A per-node unit is still wanted when its last instance has failed, or systemctl has stopped it.
 
 For other units it is down all the same: it upholds nothing, and is nobody's requisite.
 """
@@ -43,7 +43,7 @@ def test_it_upholds_until_its_last_instance_is_down(end: str, instances: int | N
 
 @pytest.mark.parametrize("key", ["requires", "part_of"])
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_comes_back_with_another_unit_upholds_again(key: str, instances: int | None) -> None:
+def test_a_unit_that_comes_back_with_another_unit_upholds_again(key: str, instances: int | None) -> None:
     web = on("web", "b", instances=instances, upholds="cache", after="db", **{key: "db"})
     world = started(on("db", "a"), on("cache", "c"), web, name="db")
     assert synodctl(world, "c", StartUnits(unit=u("web"), is_waiting=True)).status == 0
@@ -54,7 +54,7 @@ def test_what_comes_back_with_another_unit_upholds_again(key: str, instances: in
     assert (where(world, "web"), where(world, "cache")) == ("b", "c")
 
 
-def test_the_start_of_an_instance_does_not_spread_what_it_upholds() -> None:
+def test_the_start_of_an_instance_does_not_spread_the_upheld_unit() -> None:
     world = cluster(on("db", "a", "c", instances=None), on("web", "b", instances=None, upholds="db"))
     assert synodctl(world, "c", StopUnits(unit=u("db"), is_waiting=True)).status == 0
     for node, name in (("a", "db"), ("b", "web")):
@@ -72,10 +72,10 @@ def test_a_start_that_needs_it_to_run_already_fails_at_once_and_for_good(end: st
     assert (call.status, row(world, "web").is_wanted) == (ExitStatus.FAILURE, False)
 
 
-@pytest.mark.parametrize("word", [StartUnits, StopUnits])
-def test_an_instance_is_a_requisite_as_soon_as_it_is_up_again(word: type[StartUnits | StopUnits]) -> None:
+@pytest.mark.parametrize("kind", [StartUnits, StopUnits])
+def test_an_instance_is_a_requisite_as_soon_as_it_is_up_again(kind: type[StartUnits | StopUnits]) -> None:
     world = started(on("db", "a", instances=None), on("web", "b", requisite="db", after="db"), name="db")
-    assert synodctl(world, "c", word(unit=u("db"), is_waiting=True)).status == 0
+    assert synodctl(world, "c", kind(unit=u("db"), is_waiting=True)).status == 0
     bring_down(world, "a", "db", "stop")
     assert systemctl(world, "a", "start", "db").status == 0
     assert systemctl(world, "b", "start", "web").status == 0
@@ -83,8 +83,8 @@ def test_an_instance_is_a_requisite_as_soon_as_it_is_up_again(word: type[StartUn
     assert where(world, "web") == "b"
 
 
-def test_a_node_that_is_shut_down_says_that_its_instance_is_down() -> None:
-    """It went before its next report was due, and a rival waited until the node was back."""
+def test_a_node_that_is_shut_down_reports_that_its_instance_is_down() -> None:
+    """The node went down before its next report, and a conflicting unit waited until it was back."""
     world = started(on("db", "b", instances=None), on("web", "c", conflicts="db"), name="db")
     world["b"].shut_down(is_reboot=False)
     world.run(5 * SEC)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What follows from the ends of instances that need no grant (Instances=all), beyond the matrix."""
+"""The consequences of the exits of per-node instances (Instances=all), beyond the matrix."""
 
 import pytest
 
@@ -42,7 +42,7 @@ def test_the_failure_of_one_instance_of_three_counts(key: str, place: str) -> No
     assert (where(world, "db"), where(world, "alarm")) == ("ab", place)
 
 
-def test_a_restart_counts_when_there_is_no_news_of_its_middle() -> None:
+def test_a_restart_counts_when_its_middle_is_not_observed() -> None:
     world = alarmed("on_success")
     behave(world, "db", stop_usec=MSEC, start_usec=2 * SEC)
     world["c"].news_usec = 500 * MSEC
@@ -61,7 +61,7 @@ def test_a_restart_that_was_not_seen_counts_unless_it_was_cancelled(done: int, p
     assert where(world, "alarm") == place
 
 
-def test_a_start_that_fails_before_there_is_news_of_it_counts() -> None:
+def test_a_start_that_fails_before_it_is_observed_counts() -> None:
     world = cluster(on("db", "c", instances=None, on_failure="alarm"), on("alarm", "a"))
     world.run(SEC)
     agent = world["c"].agent
@@ -80,7 +80,7 @@ def test_a_shutdown_is_no_end() -> None:
     assert (world["c"].boots, where(world, "alarm")) == (2, "")
 
 
-def test_an_old_failure_is_no_news_to_the_next_agent() -> None:
+def test_an_old_failure_is_not_reported_again_by_the_next_agent() -> None:
     world = alarmed("on_failure")
     world["c"].services.crash(u("db"))
     world.run(SEC)
@@ -99,7 +99,7 @@ def test_a_provider_that_has_failed_fails_a_start_and_is_tried_again_by_the_next
     assert systemctl(world, "c", "start", "web").status == 0
 
 
-def test_a_failure_that_was_told_on_the_way_to_the_next_start_does_not_fail_that() -> None:
+def test_a_failure_reported_just_before_the_next_start_does_not_fail_that_start() -> None:
     world = cluster(on("db", "b", instances=None), on("web", "c", requires="db", after="db"))
     behave(world, "db", start_usec=2 * SEC)
     start = world.systemctl("c", "start", u("web"))
@@ -143,7 +143,7 @@ def test_a_provider_that_is_stopped_as_soon_as_it_was_pulled_in_stays_down() -> 
     assert where(world, "db") == ""
 
 
-def test_what_is_upheld_comes_back_after_a_stop_of_all_its_instances() -> None:
+def test_an_upheld_unit_comes_back_after_a_stop_of_all_its_instances() -> None:
     world = cluster(on("db", "b", instances=None), on("web", "c", upholds="db"))
     systemctl(world, "c", "start", "web")
     world.run(SEC)
@@ -165,7 +165,7 @@ def after_a_crash(world: World) -> str:
     return where(world, "db")
 
 
-def test_an_instance_is_upheld_as_often_as_it_may_fail_and_anew_after_a_word() -> None:
+def test_an_instance_is_upheld_as_often_as_it_may_fail_and_again_after_a_request() -> None:
     world = upheld(failure_limit=3)
     assert [after_a_crash(world) for _ in range(3)] == ["ab", "ab", "a"]
     world["b"].kill_agent()
@@ -199,7 +199,7 @@ def test_an_instance_whose_failure_is_to_be_ignored_is_not_upheld() -> None:
     assert after_a_crash(upheld(when_failed=Reaction.IGNORE)) == "a"
 
 
-def test_an_instance_is_not_upheld_by_what_was_stopped() -> None:
+def test_an_instance_is_not_upheld_by_a_stopped_unit() -> None:
     world = upheld()
     systemctl(world, "c", "stop", "web")
     assert after_a_crash(world) == "a"

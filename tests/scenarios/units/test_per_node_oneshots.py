@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Providers with Instances=all that are never active: commands, and what a condition skips."""
+"""Providers with Instances=all that are never active: commands, and units that a condition skips."""
 
 from dataclasses import replace
 
@@ -35,7 +35,7 @@ EITHER = pytest.mark.parametrize("instances", [1, None])
 
 
 def prepared(*nodes: str, **keys: object) -> World:
-    """Return a cluster in which web needs what a command on a and b makes."""
+    """Return a cluster in which web needs the result of a command that runs on a and b."""
     keys = {"requires": "tables", "after": "tables"} | keys
     world = cluster(on("tables", "a", "b", instances=None), on("web", *(nodes or "c"), **keys))
     world.run(3 * SEC)
@@ -96,7 +96,7 @@ def test_as_many_have_to_succeed_as_would_have_to_be_up(
 
 
 @pytest.mark.parametrize("key", ["binds_to", "requires_any"])
-def test_what_needs_it_to_last_is_refused(key: str) -> None:
+def test_a_unit_that_needs_it_to_stay_active_is_refused(key: str) -> None:
     world = prepared(**{"requires": "", key: "tables"})
     assert (start(world).status, where(world, "web")) == (1, "")
 
@@ -206,7 +206,7 @@ def test_a_move_needs_no_other_run_not_even_under_new_agents(keys: dict[str, str
     assert runs(world) == [1, 1]
 
 
-def test_what_goes_with_it_runs_where_it_went_well() -> None:
+def test_a_colocated_unit_runs_where_it_succeeded() -> None:
     world = prepared("a", "b", "c", colocate_with="tables")
     behave(world, "tables", "a", failures=99)
     assert start(world).status == 0
@@ -215,7 +215,7 @@ def test_what_goes_with_it_runs_where_it_went_well() -> None:
 
 
 @EITHER
-def test_only_the_stop_of_all_instances_stops_what_requires_them(instances: int | None) -> None:
+def test_only_the_stop_of_all_instances_stops_their_dependents(instances: int | None) -> None:
     world = prepared(instances=instances)
     start(world)
     for node in "ab":
@@ -229,11 +229,11 @@ def test_only_the_stop_of_all_instances_stops_what_requires_them(instances: int 
 
 @pytest.mark.parametrize("behaviour", ["is_brief", "is_skipped"])
 def test_one_with_a_conflicting_unit_counts_although_its_gate_closes_behind_it(behaviour: str) -> None:
-    tables, web = on("tables", "a", instances=None, conflicts="rival"), on("web", "c", requires="tables")
-    world = cluster(tables, web, on("rival", "b"))
+    tables, web = on("tables", "a", instances=None, conflicts="other"), on("web", "c", requires="tables")
+    world = cluster(tables, web, on("other", "b"))
     behave(world, "tables", **{behaviour: True})
-    assert systemctl(world, "b", "start", "rival").status == 0
-    assert (start(world).status, where(world, "web"), where(world, "rival")) == (0, "c", "")
+    assert systemctl(world, "b", "start", "other").status == 0
+    assert (start(world).status, where(world, "web"), where(world, "other")) == (0, "c", "")
 
 
 def test_a_node_that_boots_has_done_nothing_yet() -> None:
@@ -245,14 +245,14 @@ def test_a_node_that_boots_has_done_nothing_yet() -> None:
     assert [node for node in "ab" if row(world, "tables").is_done_on(NodeName(node))] == ["b"]
 
 
-def test_a_snapshot_keeps_the_deeds() -> None:
+def test_a_snapshot_keeps_the_oneshot_results() -> None:
     world = prepared()
     start(world)
     known = decode_state(encode_state(node_of(world, "a").state)).rows[u("tables")]
     assert (known.is_done, known) == (True, row(world, "tables"))
 
 
-@pytest.mark.parametrize(("result", "end", "is_heeded", "is_oneshot_result"), [
+@pytest.mark.parametrize(("result", "end", "is_handled", "is_oneshot_result"), [
     ("done", {"has_worked": True}, True, True),
     ("done", {"was_skipped": True}, True, True),
     ("", {"has_worked": True}, True, True),  # somebody else's job
@@ -261,22 +261,22 @@ def test_a_snapshot_keeps_the_deeds() -> None:
     ("done", {"has_worked": True, "active": "failed"}, True, False),  # a service that crashed at once
     ("done", {"has_worked": True}, False, False),
 ])  # fmt: skip
-def test_what_counts(
-    result: str, end: dict[str, object], *, is_heeded: bool, is_oneshot_result: bool
+def test_which_starts_have_a_oneshot_result(
+    result: str, end: dict[str, object], *, is_handled: bool, is_oneshot_result: bool
 ) -> None:
     view, idle = node_of(prepared(), "a").view, LocalUnit(unit=u("tables"))
-    actions = OneshotResults(view)
+    results = OneshotResults(view)
     view.observed_units[idle.unit] = replace(idle, job="start")
-    actions.reconcile(idle.unit, is_heeded=True)
+    results.reconcile(idle.unit, is_handled=True)
     view.observed_units[idle.unit] = replace(idle, **end)  # type: ignore[arg-type]
     if result:
-        actions.job_done(idle.unit, result)
-    actions.reconcile(idle.unit, is_heeded=is_heeded)
-    assert (actions.untold(idle.unit) is not None) == is_oneshot_result
+        results.job_done(idle.unit, result)
+    results.reconcile(idle.unit, is_handled=is_handled)
+    assert (results.unreported(idle.unit) is not None) == is_oneshot_result
 
 
-def test_a_start_that_found_its_own_gate_closed_is_no_deed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its job waits in PID 1, as behind a local unit, while what it requires crashes."""
+def test_a_start_that_found_its_own_gate_closed_has_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its job waits in PID 1, as behind a local unit, while its provider crashes."""
     tables, web = on("tables", "a", requires="disk", instances=None), on("web", "c", requires="tables")
     world = cluster(on("disk", "b", failure_limit=0), tables, web)
     behave(world, "tables", is_brief=True)

@@ -39,7 +39,7 @@ def crash(world: World, name: str = "db") -> None:
     world[where(world, name)].services.crash(u(name))
 
 
-def test_a_crash_is_cured_in_place() -> None:
+def test_a_crash_is_recovered_in_place() -> None:
     world = running(spec("db"))
     home = where(world, "db")
     crash(world)
@@ -81,7 +81,7 @@ def test_a_unit_that_fails_everywhere_is_given_up_and_a_start_tries_again() -> N
     assert row(world, "db").fail_counts == {}
 
 
-def test_a_start_that_waits_while_everything_fails_is_told_why() -> None:
+def test_a_start_that_waits_while_everything_fails_gets_the_reason() -> None:
     world = running(on("db", "a", "b", failure_limit=1), on("web", "c", requires="db", after="db"))
     behave(world, "db", failures=100, start_usec=SEC)
     crash(world)
@@ -165,7 +165,7 @@ def test_the_group_goes_along() -> None:
     assert order.index("db deactivating") < order.index("db active") < order.index("web activating")
 
 
-def test_a_move_takes_the_follower_along() -> None:
+def test_a_move_also_moves_the_colocated_unit() -> None:
     world = running(spec("db"), spec("web", colocate_with="db"))
     systemctl(world, "a", "start", "web")
     home = where(world, "db")
@@ -206,8 +206,8 @@ def test_attributes_decide_where_a_unit_may_run() -> None:
     assert call.status == 1
     (text,) = gate_text(world["a"], "db")
     assert "a: Where=disk=fast, and the node has no such attribute" in text
-    say = AttributeRequest(node=NodeName("b"), name="disk", value="fast")
-    assert synodctl(world, "c", say).status == 0
+    request = AttributeRequest(node=NodeName("b"), name="disk", value="fast")
+    assert synodctl(world, "c", request).status == 0
     becomes(world, lambda: where(world, "db") == "b", "db is placed where it may run")
     assert synodctl(world, "c", AttributeRequest(node=NodeName("b"), name="disk", value="")).status == 0
     world.run(2 * SEC)
@@ -253,7 +253,7 @@ def test_why() -> None:
     assert status.why(agent.node, u("ghost")) is None
 
 
-def test_show_tells_failures_and_terms_in_words() -> None:
+def test_show_lists_fail_counts_and_constraints_as_text() -> None:
     world = running(spec("db", prefer="b:10", where="name!=c"))
     crash(world)
     becomes(world, lambda: where(world, "db") == "b", "db is back")
@@ -266,8 +266,8 @@ def test_show_tells_failures_and_terms_in_words() -> None:
     assert (shown["spec"]["prefer"], shown["spec"]["where"]) == (["b:10"], ["name!=c"])
 
 
-def test_a_new_agent_stops_what_has_to_go_for_a_conflicting_unit() -> None:
-    """The log said so while there was no agent."""
+def test_a_new_agent_stops_an_instance_that_blocks_a_conflicting_unit() -> None:
+    """The stop request was committed while no agent was running."""
     world = cluster(on("db", "b", instances=None), on("web", "a", conflicts="db"))
     world.run(3 * SEC)
     assert systemctl(world, "b", "start", "db").status == 0
@@ -277,7 +277,7 @@ def test_a_new_agent_stops_what_has_to_go_for_a_conflicting_unit() -> None:
 
 
 def test_a_start_that_waits_for_a_new_agent_does_not_slip_past_a_conflicting_unit() -> None:
-    """The gate was open when the agent died, and the log has said meanwhile that it has to be closed."""
+    """The gate was open when the agent died, and an entry committed since then requires it to be closed."""
     world = cluster(on("db", "b", instances=None), on("web", "a", conflicts="db"))
     world.run(3 * SEC)
     world.network.isolate(lambda name: name == "b", tuple(world.machines))
@@ -292,8 +292,8 @@ def test_a_start_that_waits_for_a_new_agent_does_not_slip_past_a_conflicting_uni
     assert not [line for line in order.lines if line.startswith("db ")]
 
 
-def test_a_start_that_waits_for_a_new_agent_does_not_trust_an_old_word() -> None:
-    """The gate was open when the agent died, and of the other copy nobody can tell any more."""
+def test_a_start_that_waits_for_a_new_agent_does_not_trust_an_outdated_state() -> None:
+    """The gate was open when the agent died, and the state of the other instance is now unknown."""
     db, web = on("db", "a", "b", instances=None), on("web", "a", instances=None, requires="db", after="db")
     world = cluster(db, web)
     world.run(3 * SEC)
@@ -328,7 +328,7 @@ def test_a_crash_hides_from_nobody_that_the_lease_stopped_the_unit() -> None:
 
 
 def stop_takes_a_start_along() -> World:
-    """Return a cluster in which PID 1 called a start off with the mirror, and told so late."""
+    """Return a cluster in which PID 1 canceled a start with the mirror, and reported that late."""
     world = cluster(on("db", "a", failure_limit=0), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
@@ -343,14 +343,14 @@ def stop_takes_a_start_along() -> World:
     return world
 
 
-def test_a_start_that_a_stop_takes_along_is_wanted_still() -> None:
+def test_a_start_that_a_propagated_stop_cancels_is_still_wanted() -> None:
     world = stop_takes_a_start_along()
     assert systemctl(world, "a", "start", "db").status == 0
     becomes(world, lambda: where(world, "late") == "b", "the unit is up")
 
 
-def test_a_later_start_can_be_called_off() -> None:
-    """What the provider's stop has taken along says nothing of what is typed afterwards."""
+def test_a_later_start_can_be_canceled() -> None:
+    """A job that the provider's stop canceled has no bearing on later commands."""
     world = stop_takes_a_start_along()
     world.run(3 * SEC)
     behave(world, "db", start_usec=3 * SEC)
@@ -361,8 +361,8 @@ def test_a_later_start_can_be_called_off() -> None:
     assert where(world, "late") == ""
 
 
-def test_what_a_lost_provider_took_along_is_wanted_still_by_the_next_agent() -> None:
-    """When that agent judges the stop, the provider is up again: nothing else tells whose doing it was."""
+def test_a_unit_stopped_with_a_lost_provider_is_still_wanted_by_the_next_agent() -> None:
+    """When that agent examines the stop, the provider is up again, and nothing else shows the cause."""
     world = cluster(on("db", "a"), on("web", "b", binds_to="db"))
     world.run(3 * SEC)
     for name, node in (("db", "a"), ("web", "b")):

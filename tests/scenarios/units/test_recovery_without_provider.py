@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A unit that can run without its provider is recovered in the usual time, whatever has become of that one.
 
-Storms give a cluster ten minutes to come to rest, and do not see a wait that ends by a timeout.
+Fuzz runs give a cluster ten minutes to converge, so they miss a wait that ends with a timeout.
 """
 
 from collections.abc import Callable
@@ -70,7 +70,7 @@ def test_it_waits_for_no_provider_that_does_not_come(instances: int | None, fate
     world.run(span)
     assert where(world, "web") == home
     waiter = world[home].services.show(UnitName("synod-await@db.service.service"))
-    assert not waiter.job, "it would swallow the wish of the next start"
+    assert not waiter.job, "it would absorb the next start request"
 
 
 def test_a_provider_that_is_on_its_way_up_is_not_reported_as_refused() -> None:

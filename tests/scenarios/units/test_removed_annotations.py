@@ -30,18 +30,18 @@ def forget(world: World, node: str, name: str) -> None:
     world.run(3 * SEC)
 
 
-def burns(world: World, node: str) -> bool:
+def is_armed(world: World, node: str) -> bool:
     return world[node].services.show(WATCHDOG).active == "active"
 
 
-def tell_devices(machine: Machine) -> None:
+def report_devices(machine: Machine) -> None:
     """Let a node's agent ask its fence devices anew."""
     assert machine.agent is not None
     machine.agent.step(DevicesLoaded(targets=tuple(machine.devices)))
 
 
 def cut_off(world: World, node: str) -> None:
-    """Cut a node off, and see that what it runs is taken over; the checkers count the copies."""
+    """Cut a node off, and check that its units are taken over; the checkers count the instances."""
     world.network.isolate(lambda name: name == node, tuple(world.machines))
     becomes(world, lambda: where(world, "db") not in ("", node), "db is taken over")
 
@@ -63,7 +63,7 @@ def test_the_next_agent_keeps_its_watchdog(news_usec: int) -> None:
     for _ in range(3):
         world[home].kill_agent()
         world.run(SEC)
-        assert burns(world, home)
+        assert is_armed(world, home)
     cut_off(world, home)
 
 
@@ -91,7 +91,7 @@ def test_it_needs_no_watchdog_without_a_grant() -> None:
     systemctl(world, "a", "start", "db")
     world.run(3 * SEC)
     assert where(world, "db") == "a"
-    assert not burns(world, "a")
+    assert not is_armed(world, "a")
 
 
 def test_it_is_stopped_before_the_lease_runs_out() -> None:
@@ -100,7 +100,7 @@ def test_it_is_stopped_before_the_lease_runs_out() -> None:
     assert world[home].boots == 1
     world.network.heal_all()
     world.run(40 * SEC)
-    assert not burns(world, home)
+    assert not is_armed(world, home)
 
 
 @pytest.mark.parametrize("is_masked", [False, True])
@@ -120,7 +120,7 @@ def test_its_end_is_noticed(*, is_masked: bool) -> None:
     assert not row(world, "db").grants
 
 
-def test_no_watchdog_is_promised_for_it_before_one_burns_that_ends_with_the_lease() -> None:
+def test_no_watchdog_is_promised_for_it_before_the_watchdog_is_armed_for_the_lease() -> None:
     """It has a grant, and no number in this node's annotation any more; then its fence device is gone."""
     world = cluster()
     leader = world.leader()
@@ -129,7 +129,7 @@ def test_no_watchdog_is_promised_for_it_before_one_burns_that_ends_with_the_leas
     nodes = leader.agent.node.state.nodes
     home, other = (world[name] for name in "abc" if name != leader.name)
     other.devices[home.name] = "works"
-    tell_devices(other)
+    report_devices(other)
     for machine in world.machines.values():
         machine.reload({u("db"): on("db", home.name)})
     world.run(3 * SEC)
@@ -138,9 +138,9 @@ def test_no_watchdog_is_promised_for_it_before_one_burns_that_ends_with_the_leas
     home.reload({u("db"): on("db", home.name, instances=None)})
     world.run(SEC)
     other.devices.clear()
-    tell_devices(other)
-    world.run_until(lambda: burns(world, home.name), "the fuse burns")
-    world.network.cut_one_way(leader.name, home.name)  # what is said now is heard, and no lease is renewed
+    report_devices(other)
+    world.run_until(lambda: is_armed(world, home.name), "the watchdog is armed")
+    world.network.cut_one_way(leader.name, home.name)  # proposals still arrive, but no lease is renewed
     world.run(300 * MSEC)
     assert not nodes[home.name].has_watchdog
     world.network.heal_all()
@@ -158,7 +158,7 @@ def test_a_bound_unit_is_taken_along_when_its_forgotten_provider_is_taken_over()
     becomes(world, lambda: where(world, "db") != "" and where(world, "web") != "", "both are back")
 
 
-def test_what_has_lost_its_annotation_goes_down_after_its_dependents() -> None:
+def test_a_unit_that_has_lost_its_annotation_goes_down_after_its_dependents() -> None:
     """Seed 39356: its hold is still up, but nothing orders the two any more."""
     disk, db = on("disk", "c"), on("db", "a", requires="disk", after="disk")
     web = on("web", "b", requires="db", after="db")
@@ -174,7 +174,7 @@ def test_what_has_lost_its_annotation_goes_down_after_its_dependents() -> None:
 
 
 @pytest.mark.parametrize("is_agent_new", [False, True])
-def test_the_log_hears_what_became_of_an_instance_while_it_had_no_annotation(is_agent_new: bool) -> None:
+def test_a_change_of_an_instance_while_it_had_no_annotation_is_reported(is_agent_new: bool) -> None:
     world = cluster(on("db", "a", "b", instances=None))
     behave(world, "db", start_usec=2 * SEC)
     world.run(2 * SEC)

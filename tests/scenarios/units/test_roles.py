@@ -21,12 +21,12 @@ from tests.scenarios.helpers import (
     where,
 )
 
-EVERYWHERE = spec("db", instances=None)
+PER_NODE = spec("db", instances=None)
 THREE = spec("db", instances=3)
 PRIMARY = spec("db-primary", colocate_with="db", requires="db", after="db", prefer="@wal:1", stickiness=100)
 BOUND = spec("db-primary", colocate_with="db", binds_to="db", after="db", prefer="@wal:1", stickiness=100)
 
-of_both_kinds = pytest.mark.parametrize("db", [EVERYWHERE, THREE], ids=["all", "three"])
+of_both_kinds = pytest.mark.parametrize("db", [PER_NODE, THREE], ids=["all", "three"])
 both_ties = pytest.mark.parametrize("primary", [PRIMARY, BOUND], ids=["requires", "bound"])
 
 
@@ -100,8 +100,8 @@ def test_the_database_never_comes_up_on_the_best_node(db: UnitSpec) -> None:
 
 
 def test_a_condition_skips_the_database_on_the_best_node() -> None:
-    """Nothing changes there, and the log hears of it all the same."""
-    world = cluster(EVERYWHERE, PRIMARY)
+    """The state of the unit does not change there, but the node reports it."""
+    world = cluster(PER_NODE, PRIMARY)
     measure(world, a=10, b=30, c=20)
     behave(world, "db", "b", is_skipped=True)
     assert systemctl(world, "a", "start", "db-primary").status == 0
@@ -110,7 +110,7 @@ def test_a_condition_skips_the_database_on_the_best_node() -> None:
 
 
 def test_the_agent_of_the_best_node_was_away_when_all_was_started() -> None:
-    world = cluster(EVERYWHERE, PRIMARY)
+    world = cluster(PER_NODE, PRIMARY)
     measure(world, a=10, b=30, c=20)
     world["b"].kill_agent()
     world.systemctl("a", "start", u("db-primary"))
@@ -130,7 +130,7 @@ def test_the_database_restarts_beside_the_primary(db: UnitSpec, primary: UnitSpe
 
 
 def test_the_database_is_stopped_on_the_node_of_the_primary() -> None:
-    world = stage(EVERYWHERE)
+    world = stage(PER_NODE)
     order = Order(world)
     assert systemctl(world, "b", "stop", "db").status == 0
     becomes(world, lambda: where(world, "db-primary") == "c", "the next best is promoted")
@@ -181,9 +181,9 @@ def test_a_drain(db: UnitSpec) -> None:
 
 
 def test_nothing_waits_for_a_role_whose_only_node_has_lost_its_instance() -> None:
-    """Seed 70562: what only comes after it waited for ever."""
+    """Seed 70562: a unit that is only ordered after it waited forever."""
     primary = spec("db-primary", colocate_with="db", requires="db", after="db", nodes="b")
-    world = cluster(EVERYWHERE, primary, spec("report", after="db-primary", nodes="c"))
+    world = cluster(PER_NODE, primary, spec("report", after="db-primary", nodes="c"))
     behave(world, "db", "b", failures=1000)
     synodctl(world, "a", StartUnits(unit=u("db-primary"), is_waiting=False))
     world.run(SEC)

@@ -122,7 +122,7 @@ def test_a_release_with_an_unknown_outcome_is_taken_back(origin: RunState, has_e
     run.release_unknown()
     assert run.state is (RunState.EXITED if has_exited else origin)
     run.note_activity(LocalUnit(unit=u("db"), job="start"))
-    assert (run.state, run.ending) == (origin, None)
+    assert (run.state, run.exit_report) == (origin, None)
 
 
 def test_a_reset_during_a_release_forgets_the_exit() -> None:

@@ -33,7 +33,7 @@ from tests.scenarios.units.annotations import A, B, C, alarms, annotate, runs
 # Drift
 
 
-def test_a_node_with_another_annotation_is_told_and_gets_nothing() -> None:
+def test_a_node_with_another_annotation_is_warned_and_gets_no_grant() -> None:
     world = cluster(spec("db"))
     world["c"].reload({u("db"): spec("db", priority=5)})
     world.run(SEC)
@@ -73,7 +73,7 @@ def test_fewer_instances_stop_nothing_and_start_nothing_more() -> None:
     assert runs(world, "db") == 2
 
 
-def test_from_everywhere_to_one_copy_stops_nothing() -> None:
+def test_from_per_node_to_exclusive_stops_nothing() -> None:
     world = cluster(spec("db", instances=None))
     assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
     becomes(world, lambda: where(world, "db") == "abc", "all run")
@@ -99,7 +99,7 @@ def test_an_adopted_limit_stops_nothing_that_ran_without_one() -> None:
     assert any(text.startswith("conflict: ") for text in alarms(world, "db"))
 
 
-def test_from_one_copy_to_everywhere_and_back_restarts_nothing() -> None:
+def test_from_exclusive_to_per_node_and_back_restarts_nothing() -> None:
     world = cluster(spec("db"))
     systemctl(world, "a", "start", "db")
     annotate(world, spec("db", instances=None))
@@ -111,7 +111,7 @@ def test_from_one_copy_to_everywhere_and_back_restarts_nothing() -> None:
 
 
 def test_a_provider_is_up_for_others_also_when_its_number_is_not_limited_any_more() -> None:
-    """Seed 65227: its grant was gone, and they held on to the word of that grant."""
+    """Seed 65227: its grant was gone, and the other nodes kept the readiness reported under that grant."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     systemctl(world, "a", "start", "db")
     annotate(world, on("db", "a", instances=None))
@@ -121,7 +121,7 @@ def test_a_provider_is_up_for_others_also_when_its_number_is_not_limited_any_mor
 
 @pytest.mark.parametrize("gap", range(0, 1000, 200))
 def test_an_annotation_that_was_taken_back_makes_no_rogue(gap: int) -> None:
-    """The log hears of it late, when a copy runs under the next one."""
+    """Its report is committed late, when an instance runs under the next annotation."""
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)
     home = world.leader()
@@ -160,11 +160,11 @@ def test_a_copy_is_not_forgotten_whose_grant_goes_while_its_annotation_is_on_the
     assert not said(home, MessageId.ROGUE_COPY)
 
 
-# Copies that nobody can hear of
+# Instances on unreachable nodes
 
 
 def limit_while_away(world: World, node: str) -> None:
-    """Let the number of db be limited by all nodes but one, which cannot be heard."""
+    """Let the number of db be limited by all nodes but one, which is unreachable."""
     for name in world.machines:
         if name != node:
             world[name].reload({u("db"): spec("db")})
@@ -172,7 +172,7 @@ def limit_while_away(world: World, node: str) -> None:
     assert row(world, "db").spec == spec("db")
 
 
-def test_a_start_that_nobody_has_heard_of_is_not_made_for_the_sake_of_a_limit() -> None:
+def test_an_unreported_start_is_not_made_for_the_sake_of_a_limit() -> None:
     """Seed 21616: its grant was lost with the limit, and made again when that came back."""
     world = cluster(spec("db", prefer="c:10"))
     world.run(3 * SEC)
@@ -193,7 +193,7 @@ def test_a_start_that_nobody_has_heard_of_is_not_made_for_the_sake_of_a_limit() 
     assert not [line for line in order.lines if line.startswith("db activating c")]
 
 
-def test_a_copy_counts_that_was_started_where_nobody_hears_of_it() -> None:
+def test_a_copy_counts_that_was_started_on_an_unreachable_node() -> None:
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
@@ -204,7 +204,7 @@ def test_a_copy_counts_that_was_started_where_nobody_hears_of_it() -> None:
     assert "db.service runs on c and cannot be granted there: the node is lost" in alarms(world, "db")[0]
     assert (where(world, "db"), list(row(world, "db").found)) == ("c", [C])
     world.network.heal_all()
-    # Its lease is over when c hears of the number: it stops like any other.
+    # Its lease is over when c learns of the limit: it stops like any other.
     becomes(world, lambda: where(world, "db") in ("a", "b"), "it is started under a grant")
 
 
@@ -226,7 +226,7 @@ def test_a_copy_is_not_forgotten_for_a_report_that_is_older_than_the_limit() -> 
     assert C not in row(world, "db").found
 
 
-def test_a_node_that_is_heard_again_says_that_no_copy_runs() -> None:
+def test_a_node_that_is_reachable_again_reports_that_no_copy_runs() -> None:
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)
     world.network.isolate(lambda name: name == "c", tuple(world.machines))
@@ -239,7 +239,7 @@ def test_a_node_that_is_heard_again_says_that_no_copy_runs() -> None:
 
 
 def test_a_start_of_which_nothing_is_known_yet_is_no_copy_that_is_down() -> None:
-    """It has passed the gate just before c hears of the number."""
+    """It has passed the gate just before c learns of the limit."""
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)
     world["c"].news_usec = SEC
@@ -253,8 +253,8 @@ def test_a_start_of_which_nothing_is_known_yet_is_no_copy_that_is_down() -> None
 
 
 @pytest.mark.parametrize("gap", range(4))
-def test_a_node_that_limits_the_number_says_what_runs_once_it_has_looked(gap: int) -> None:
-    """A start has passed the gate just before it was closed by the word of the others."""
+def test_a_node_that_limits_the_number_reports_its_instance_once_it_has_read_it(gap: int) -> None:
+    """A start has passed the gate just before the other nodes' limit closed it."""
     world = cluster(spec("db", instances=None))
     world.run(3 * SEC)
     machine = world["c"]
@@ -271,8 +271,8 @@ def test_a_node_that_limits_the_number_says_what_runs_once_it_has_looked(gap: in
     assert not said(machine, MessageId.ROGUE_COPY)
 
 
-@pytest.mark.parametrize("what_is_new", ["nothing", "PID 1", "the agent"])
-def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(what_is_new: str) -> None:
+@pytest.mark.parametrize("restarted", ["nothing", "PID 1", "the agent"])
+def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(restarted: str) -> None:
     """It is limited after its node was fenced; the node stops it before it comes back."""
     world = cluster(spec("db", instances=None), on("web", "c"))
     world.run(3 * SEC)
@@ -292,9 +292,9 @@ def test_the_end_of_a_lease_proves_nothing_of_a_unit_that_needed_none(what_is_ne
     behave(world, "db", "c", stop_usec=2 * SEC)
     before = len(world.log.committed)
     world.network.heal_all()
-    if what_is_new == "the agent":
+    if restarted == "the agent":
         world["c"].kill_agent()
-    if what_is_new == "PID 1":
+    if restarted == "PID 1":
         world.run_until(lambda: bool(asked), "db is to stop")
         world["c"].reexecute(400 * MSEC)
         world.run(350 * MSEC)
@@ -339,7 +339,7 @@ def test_a_copy_that_is_not_annotated_any_more_counts_where_the_number_is_limite
 
 @pytest.mark.parametrize("is_new", [False, True])
 def test_a_copy_that_is_not_annotated_any_more_outlasts_a_time_without_a_limit(is_new: bool) -> None:
-    """A new agent on its node has no reason to look at it before the number is limited again."""
+    """A new agent on its node has no reason to read it before the number is limited again."""
     world = cluster(spec("db", prefer="c:100"))
     world.run(3 * SEC)
     assert systemctl(world, "a", "start", "db").status == 0
@@ -354,7 +354,7 @@ def test_a_copy_that_is_not_annotated_any_more_outlasts_a_time_without_a_limit(i
     assert "it is not annotated there" in alarms(world, "db")[-1]
 
 
-def test_an_end_is_told_also_when_the_annotation_is_gone() -> None:
+def test_an_exit_is_reported_also_when_the_annotation_is_gone() -> None:
     world = cluster(on("db", "c", instances=None), on("web", "b", binds_to="db", after="db"))
     assert systemctl(world, "c", "start", "db").status == 0
     assert systemctl(world, "b", "start", "web").status == 0
@@ -363,7 +363,7 @@ def test_an_end_is_told_also_when_the_annotation_is_gone() -> None:
     world.run(3 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("c", "b"), "an annotation stops nothing"
     world["c"].services.crash(u("db"))
-    becomes(world, lambda: where(world, "web") == "", "what is bound to it is down")
+    becomes(world, lambda: where(world, "web") == "", "the bound unit is down")
 
 
 def test_of_more_copies_than_may_run_one_that_fails_does_not_come_back() -> None:
@@ -380,7 +380,7 @@ def test_of_more_copies_than_may_run_one_that_fails_does_not_come_back() -> None
     assert where(world, "db") == second
 
 
-def test_a_copy_that_ran_on_without_a_watchdog_is_granted_when_it_is_heard_of() -> None:
+def test_a_copy_that_ran_on_without_a_watchdog_is_granted_when_it_is_reported() -> None:
     """It was granted, and the limit taken away and brought back, while its node was cut off for long."""
     world = cluster(on("db", "c"))
     world.run(3 * SEC)

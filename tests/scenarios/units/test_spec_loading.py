@@ -8,7 +8,7 @@ from synod.sim.world import World
 from tests.scenarios.helpers import SEC, Order, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 READING_USEC = 30 * SEC
-"""Longer than a fuse burns, a mirror lingers, and an agent may take to stop."""
+"""Longer than the watchdog's timeout, a mirror's linger time, and the agent's stop timeout."""
 
 
 def running(key: str = "requires", home: str = "b") -> World:
@@ -48,7 +48,7 @@ def test_a_node_that_is_cut_off_meanwhile_is_reset_before_others_take_over() -> 
     becomes(world, lambda: where(world, "db") not in ("", home), "db is taken over", 10 * SEC)
 
 
-def test_an_agent_that_is_stopped_meanwhile_puts_out_the_watchdog() -> None:
+def test_an_agent_that_is_stopped_meanwhile_disarms_the_watchdog() -> None:
     world = running()
     kill_agents(world, "a")
     world["a"].stop_agent()
@@ -82,7 +82,7 @@ def test_a_reload_is_passed_on(nodes: str) -> None:
 
 
 def test_a_start_for_all_nodes_is_not_lost_on_one_that_reads() -> None:
-    """Seed 70562: the new agent took a word that was later than its own for one that had been seen to."""
+    """Seed 70562: the new agent counted a request committed after its own start as carried out."""
     world = cluster(spec("cache", instances=None))
     kill_agents(world, "b")
     synodctl(world, "a", StartUnits(unit=u("cache"), is_waiting=False))

@@ -57,7 +57,7 @@ def waits_for_no_earlier_start(patch: Patch) -> None:
 
 
 def waits_for_no_turn(patch: Patch) -> None:
-    patch.setattr(StartLocks, "is_free", lambda self, unit, grant: True)
+    patch.setattr(StartLocks, "try_acquire", lambda self, unit, grant: True)
 
 
 def gives_turns_back_unused(patch: Patch) -> None:
@@ -172,7 +172,7 @@ def takes_suspicion_for_a_proof(patch: Patch) -> None:
 
 
 def starts_nothing(patch: Patch) -> None:
-    patch.setattr(ExclusiveController, "_start", lambda self, unit, grant, course: None)
+    patch.setattr(ExclusiveController, "_start", lambda self, unit, grant, run: None)
 
 
 def ends_leases_early(patch: Patch) -> None:

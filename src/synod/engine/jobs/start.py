@@ -65,7 +65,7 @@ class StartRequests:
         self._per_node = per_node
         self._mirrors = mirrors
         self.grace: Final = GracePeriod(view)
-        self._boot = BootRequests(view, proposals, per_node.owed)
+        self._boot = BootRequests(view, proposals, per_node.pending)
         self.cancellations: Final = Cancellations(view, start_check, exclusive, proposals)
         self.stale_awaits: Final = StaleAwaits(view, mirrors)
         self.restarts: Final = Restarts(view, start_check, exclusive, self.cancellations, proposals)

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The keeper of this node's units: what the log allows and wants against what PID 1 shows.
+"""Starts and stops this node's exclusive units, and releases their grants.
 
-Law 1: the gate of an exclusive unit is open only while this node holds its grant and the unit may start now.
-Law 2: a grant is given back only after its gate is closed and nothing of the unit runs (safety rule 2.2).
-Law 3: what a unit did by itself, or an administrator by a job, is never fought: it ends the grant, with the
-       reason.
+The controller compares the grant and the desired state with the state that PID 1 reports. It keeps three
+invariants:
+
+- The gate of an exclusive unit is open only while this node holds its grant and the unit may start now.
+- A grant is released only after its gate is closed and no process of the unit is left (safety rule 2.2).
+- The controller never undoes a unit's own exit or an administrator's job. It releases the grant and reports
+  the reason.
 """
 
 from collections.abc import Container, Iterator
@@ -31,7 +34,7 @@ from synod.model.unit_state import AUTO_RESTART, DOWN_JOBS, UP_STATES, LocalUnit
 
 
 class ExclusiveController:
-    """Starts, stops and gives back."""
+    """Keeps an ExclusiveRun for each grant of this node, and supplies the inputs of its state machine."""
 
     def __init__(
         self,
@@ -73,10 +76,10 @@ class ExclusiveController:
     def reconcile(self, unit: UnitName) -> None:
         """Take the next step for a unit that is exclusive, or no longer annotated on this node."""
         if self._view.spec(unit) is None or unit not in self._view.specs:
-            self._part(unit)
+            self._reconcile_unannotated(unit)
         else:
-            self._look_exclusive(unit)
-            self._remember(unit)
+            self._reconcile_annotated(unit)
+            self._save(unit)
 
     def is_pending(self, unit: UnitName) -> bool:
         """Whether this node holds a usable grant of a unit whose desired state is started."""
@@ -88,13 +91,13 @@ class ExclusiveController:
         """Drop the run of a unit that has become a per-node unit."""
         self._runs.pop(unit, None)
 
-    def _remember(self, unit: UnitName) -> None:
+    def _save(self, unit: UnitName) -> None:
         """Update the saved state of an exclusive unit."""
         run, known = self._runs.get(unit), self._saved.run(unit)
         stopped_by = self._barriers.stopped_by.get(unit)
-        is_pending = run.attempt.is_unsure if run is not None else unit in self._per_node.owed
+        is_pending = run.attempt.is_unsure if run is not None else unit in self._per_node.pending
         begun = run.epoch if run is not None and run.attempt.has_begun else EPOCH_NONE
-        release = run.ending if run is not None else None
+        release = run.exit_report if run is not None else None
         progress = (known.begun_epoch, known.release) if isinstance(known, SavedExclusiveRun) else (0, None)
         if (stopped_by, is_pending, begun, release) != (known.stopped_by, known.is_start_pending, *progress):
             record = SavedExclusiveRun(
@@ -106,10 +109,10 @@ class ExclusiveController:
             )
             self._saved.save(unit, record)
 
-    def _part(self, unit: UnitName) -> None:
-        """Let go of a unit that is masked, or not annotated here any more, once nothing of it runs.
+    def _reconcile_unannotated(self, unit: UnitName) -> None:
+        """Release the grant of a unit that is masked or no longer annotated here, once it is down.
 
-        Until then it runs under its grant, and under the fuse that goes with it.
+        Until then the unit runs under its grant, and the watchdog stays armed.
         """
         view = self._view
         if not view.are_units_read:
@@ -127,9 +130,9 @@ class ExclusiveController:
         if view.observed(unit).is_gone and not run.has_job:
             self._release(unit, run, StopReason.STOPPED, "not annotated here any more")
 
-    # Units that need a grant
+    # Units that are annotated here
 
-    def _look_exclusive(self, unit: UnitName) -> None:
+    def _reconcile_annotated(self, unit: UnitName) -> None:
         grant, seen = self._view.grant(unit), self._view.observed(unit)
         if grant is None:
             self._gates.close(unit)
@@ -140,41 +143,41 @@ class ExclusiveController:
         run = self._run(unit, grant.epoch)
         if run.state is RunState.RELEASING:
             return
-        self._end_turn(unit, grant, seen)
+        self._release_start_lock(unit, grant, seen)
         if self._is_unwanted(unit, grant):
-            self._take_down(unit, run, seen)
+            self._stop_and_release(unit, run, seen)
         elif self._view.must_stop_for_lease(unit) or self._start_check.has_propagated_stop(unit):
-            # The grant is kept: the lease may come back before somebody else may have it, and so may the
-            # unit that this one went down with.
+            # Keep the grant: the lease may be renewed before another node can take over, and the provider
+            # that stopped this unit may return.
             self._stop(unit, run, seen)
         elif not seen.is_gone or run.has_job:
-            self._accompany(unit, grant, run, seen)
+            self._supervise(unit, grant, run, seen)
         elif seen.load == "masked":
-            self._gates.close(unit)  # its annotation is gone at the next reading, and the grant goes with it
+            self._gates.close(unit)  # the next reload drops its annotation, and then the grant is released
         elif run.state is not RunState.WAITING or run.attempt.failure:
-            self._ended(unit, run, seen)
-        elif flaw := self._flaw(unit):
-            self._release(unit, run, StopReason.STOPPED, flaw)
-        elif self._start_check.may_start(unit) and self._start_locks.is_free(unit, grant):
+            self._handle_down(unit, run, seen)
+        elif problem := self._why_unusable(unit):
+            self._release(unit, run, StopReason.STOPPED, problem)
+        elif self._start_check.may_start(unit) and self._start_locks.try_acquire(unit, grant):
             self._start(unit, grant, run)
         else:
             self._gates.close(unit)
             self._prepare(unit, run)
 
-    def _end_turn(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
-        """Let others start when the start of a unit is over, or will not come as things are."""
+    def _release_start_lock(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
+        """Release the start lock when the start has ended, or cannot happen at present."""
         is_idle = seen.is_still and not (self.is_open(unit) or self._view.jobs.is_stale(unit))  # jobs or not
         is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
-        if self._start_locks.has(unit, grant) and (
+        if self._start_locks.is_held(unit, grant) and (
             is_over or (is_idle and self._start_check.is_kept_down(unit))
         ):
-            self._start_locks.end(unit, grant)
+            self._start_locks.release(unit, grant)
 
-    def _flaw(self, unit: UnitName) -> str:
-        """Say why a grant is given back unused; empty when it is good.
+    def _why_unusable(self, unit: UnitName) -> str:
+        """Return the reason to release a grant unused; empty if the grant is usable.
 
-        The limit may have been lowered while it was on its way: of two grants one is not used. What ran on
-        without its ticket and is down waits for that, and not here.
+        The instance limit may have been lowered while the grant was being committed. A unit that kept
+        running without its ticket and is now down must wait for the ticket without a grant.
         """
         if self._is_in_conflict(unit):
             return "more copies have been granted than may run"
@@ -188,27 +191,27 @@ class ExclusiveController:
         self._per_node.forget(unit)
         run = self._runs.get(unit)
         if run is None or run.epoch != epoch:
-            run = self._runs[unit] = ExclusiveRun(epoch, word=self._view.row(unit).revision)
+            run = self._runs[unit] = ExclusiveRun(epoch, handled_revision=self._view.row(unit).revision)
         return run
 
     def _is_unwanted(self, unit: UnitName, grant: Grant) -> bool:
         row = self._view.row(unit)
-        is_going = self._view.is_leaving or self._view.is_shutting_down
-        return grant.is_revoked or row.desired is not Desired.STARTED or is_going
+        is_departing = self._view.is_leaving or self._view.is_shutting_down
+        return grant.is_revoked or row.desired is not Desired.STARTED or is_departing
 
-    def _awaits_word(self, unit: UnitName) -> bool:
-        """Whether somebody may have stopped a unit here, and the log does not know of it."""
+    def _is_start_deferred(self, unit: UnitName) -> bool:
+        """Whether an administrator may have stopped the unit here, and the log does not have that yet."""
         return any(unit in units for units in self._deferred)
 
     def _start(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> None:
         has_old_traces = self._view.observed(hold_of(unit)).is_up or self._view.observed(unit).has_failed
         run.attempt.note_unsure(is_unsure=has_old_traces)
-        self._remember(unit)  # before the gate opens
+        self._save(unit)  # before the gate opens
         self._gates.set(unit, grant, is_open=True)
         if unit not in self._view.open_gates:
             return
         self._barriers.forget_stopped_by(unit)
-        if self._awaits_word(unit):
+        if self._is_start_deferred(unit):
             return
         run.start(self._view.jobs.run("start", unit, self._job_done))
         self._view.outbox.report(
@@ -220,24 +223,25 @@ class ExclusiveController:
             run.note_prepared()
             self._view.outbox.put(Prepare(unit=unit))
 
-    def _accompany(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> None:
-        """Keep the gate of a unit that is up, on its way up, or on its way down.
+    def _supervise(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> None:
+        """Set the gate of a unit that is up, activating or deactivating.
 
-        PID 1 may not have told yet of this node's jobs. Of too many copies one that ends stays down.
+        PID 1 may not have reported this node's jobs yet. If too many instances run, an instance that exits
+        stays down.
         """
         if seen.is_unclear:
-            return  # it may be on its way down: the gate stays as it is until there is news
+            return  # it may be stopping: leave the gate as it is until PID 1 answers
         run.note_activity(seen)
-        is_ending = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
-        if is_ending or run.is_stopping:
-            # The next start waits at the gate until nothing is left of this one.
+        is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
+        if is_going_down or run.is_stopping:
+            # The next start waits at the gate until this run has no process left.
             self._gates.close(unit)
         else:
             is_running = unit in self._view.open_gates
             is_open = self._start_check.may_start(unit, is_running=is_running) and not self._is_in_conflict(
                 unit
             )
-            is_open = is_open and (is_running or seen.is_up or self._start_locks.is_free(unit, grant))
+            is_open = is_open and (is_running or seen.is_up or self._start_locks.try_acquire(unit, grant))
             self._gates.set(unit, grant, is_open=is_open)
             is_open = unit in self._view.open_gates  # Gates may have refused
             run.attempt.note_gate(seen, was_open=is_running, is_open=is_open)
@@ -245,14 +249,14 @@ class ExclusiveController:
                 run.found_started()
         run.note_progress(seen)
 
-    def _take_down(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
-        told = self._view.row(unit).observed.get(self._view.me)  # by the agent before this one, perhaps
-        if seen.is_up or told in UP_STATES:
+    def _stop_and_release(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
+        reported = self._view.row(unit).observed.get(self._view.me)  # possibly by an earlier agent
+        if seen.is_up or reported in UP_STATES:
             run.attempt.note_up()
         self._stop(unit, run, seen)
-        if run.is_overtaken(self._view.row(unit), seen) and not self._view.is_shutting_down:
-            self._ask_to_stop(unit, run)
-        # A start at the closed gate of what is to run elsewhere waits for that, as on any other node.
+        if run.is_restart_superseded(self._view.row(unit), seen) and not self._view.is_shutting_down:
+            self._request_stop_job(unit, run)
+        # If the unit is moving, a start job at the closed gate waits for the move, as on any other node.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
         if (seen.is_gone or is_parked) and not run.has_job:
             self._release(unit, run, StopReason.STOPPED, "stopped")
@@ -266,37 +270,37 @@ class ExclusiveController:
             self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
         )
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
-            pass  # a start job waits at the gate, where it says what is wanted; leftovers heed no job
+            pass  # a start job will make its request at the gate; leftover processes ignore a stop job
         elif run.has_job or self._view.is_shutting_down or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
             # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
-            self._ask_to_stop(unit, run)
+            self._request_stop_job(unit, run)
 
-    def _ask_to_stop(self, unit: UnitName, run: ExclusiveRun) -> None:
+    def _request_stop_job(self, unit: UnitName, run: ExclusiveRun) -> None:
         run.stop(self._view.jobs.stop(unit, self._job_done))
 
-    def _ended(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
-        """Draw the conclusion from a unit that was tried and is down, though it is wanted."""
-        if not self._awaits_word(unit):
-            self._conclude(unit, run, seen)
-            self._remember(unit)  # first: behind a closed gate the next agent would start it again
+    def _handle_down(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
+        """Handle a wanted unit that is down after an attempt: start it again, or release its grant."""
+        if not self._is_start_deferred(unit):
+            self._classify_down(unit, run, seen)
+            self._save(unit)  # first: behind a closed gate the next agent would start it again
         self._gates.close(unit)
-        if self._awaits_word(unit) or run.ending is None:
+        if self._is_start_deferred(unit) or run.exit_report is None:
             return
-        has_failed = run.ending.ending is StopReason.FAILED
+        has_failed = run.exit_report.ending is StopReason.FAILED
         if has_failed and self._view.row(unit).ends_when_failed and self._view.observed(hold_of(unit)).is_up:
-            # OnUnitFailure=stop: a stop job takes its hold down, and that asks for the barrier.
-            self._ask_to_stop(unit, run)
+            # OnUnitFailure=stop: the stop job stops the hold, which requests the stop barrier.
+            self._request_stop_job(unit, run)
         else:
-            self._give_back(run, run.ending)
+            self._propose_release(run, run.exit_report)
 
-    def _conclude(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
-        """Say how a unit has ended, or have it started again."""
+    def _classify_down(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
+        """Record that the unit failed or finished, or reset the run so that it is started again."""
         attempt = run.attempt
         is_lost = attempt.is_inherited and not attempt.has_begun and self._has_left_no_trace(unit, seen)
         if unit in self._barriers.stopped_by or attempt.is_unsure or is_lost:
-            # Also a start that failed while its provider was going down: it is made again with the provider.
+            # This includes a start that failed while its provider stopped: it is repeated with the provider.
             run.reset()
             attempt.note_unsure(is_unsure=False)
             self._view.outbox.enqueue([unit])
@@ -308,25 +312,25 @@ class ExclusiveController:
             self._view.outbox.enqueue([unit])
         elif attempt.has_failed(seen):
             reason = attempt.failure or f"result '{seen.result}'"
-            run.exited(self._proof(unit, run, StopReason.FAILED, reason))
+            run.exited(self._release_command(unit, run, StopReason.FAILED, reason))
         else:
             reason = "it is not running any more and nobody stopped it here"
-            run.exited(self._proof(unit, run, StopReason.FINISHED, reason))
+            run.exited(self._release_command(unit, run, StopReason.FINISHED, reason))
         attempt.note_evaluated()
 
     def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
-        """Whether the agent that opened a gate may have ended before PID 1 had its start job.
+        """Whether the agent that opened the gate may have died before PID 1 received its start job.
 
-        A start leaves its hold behind: active when the unit ended by itself, failed after a stop job that no
-        agent has heard of.
+        A start leaves a trace in the hold: active if the unit exited by itself, failed after a stop job that
+        no agent observed.
         """
         hold = self._view.observed(hold_of(unit))
         return seen.active == hold.active == "inactive" and not hold.job
 
     def _has_worked(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
-        """Whether a oneshot is over that was never seen to be up.
+        """Whether a oneshot has succeeded although it was never observed to be up.
 
-        PID 1 tells that to whoever listens at that moment; of an end that no agent saw, the hold tells.
+        PID 1 signals that only once. If no agent was running then, the active hold is the evidence.
         """
         view = self._view
         is_over = run.attempt.is_inherited and seen.active == "inactive" and not seen.was_skipped
@@ -334,39 +338,40 @@ class ExclusiveController:
         return (seen.has_worked or is_over) and not run.attempt.was_up
 
     def _was_skipped(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
-        """Whether a start may have met a gate that was closed for the want of something.
+        """Whether PID 1 may have skipped the start because the gate was closed.
 
-        That is a grant, a provider or a lease, and may be there meanwhile.
+        The grant, provider or lease that was missing then may be present now.
         """
         has_worked = self._has_worked(unit, run, seen)
         is_clean = not run.attempt.has_failed(seen) and not has_worked
-        # A new agent has no lease at first.
-        attempt = run.attempt
-        was_closed = attempt.was_shut or attempt.is_overdue or (attempt.is_inherited and seen.was_skipped)
+        was_without_lease = run.attempt.is_inherited and seen.was_skipped  # a new agent has no lease yet
+        was_closed = run.attempt.was_gate_closed or run.attempt.was_gate_late or was_without_lease
         return is_clean and (was_closed or not self._start_check.may_start(unit, is_running=True))
 
-    def _release(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> None:
-        self._give_back(run, self._proof(unit, run, ending, reason))
+    def _release(self, unit: UnitName, run: ExclusiveRun, stop_reason: StopReason, reason: str) -> None:
+        self._propose_release(run, self._release_command(unit, run, stop_reason, reason))
 
-    def _proof(self, unit: UnitName, run: ExclusiveRun, ending: StopReason, reason: str) -> Release:
+    def _release_command(
+        self, unit: UnitName, run: ExclusiveRun, stop_reason: StopReason, reason: str
+    ) -> Release:
         seen = self._view.observed(unit)
         has_worked = self._has_worked(unit, run, seen)
         was_up = run.attempt.was_up or has_worked
         return Release(
-            unit=unit, node=self._view.me, epoch=run.epoch, ending=ending, reason=reason, was_up=was_up,
-            was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
-            is_unclean=run.attempt.is_unclean(ending, seen),
+            unit=unit, node=self._view.me, epoch=run.epoch, ending=stop_reason, reason=reason,
+            was_up=was_up, was_skipped=seen.was_skipped and not was_up, has_worked=has_worked,
+            is_unclean=run.attempt.is_unclean(stop_reason, seen),
         )  # fmt: skip
 
-    def _give_back(self, run: ExclusiveRun, proof: Release) -> None:
-        unit, is_going = proof.unit, self._view.is_leaving or self._view.is_shutting_down
-        if is_going and not self._view.is_departure_committed:
-            return  # given back now, the grant would come again
+    def _propose_release(self, run: ExclusiveRun, release: Release) -> None:
+        unit, is_departing = release.unit, self._view.is_leaving or self._view.is_shutting_down
+        if is_departing and not self._view.is_departure_committed:
+            return  # if it were released now, the leader would grant it to this node again
         if self._view.jobs.is_stale(unit):
-            return  # it is looked at again when it was read
+            return  # the unit is reconciled again when PID 1 has answered
         run.release()
         self._barriers.forget_stopped_by(unit)
-        text = f"'{unit}' is down ({proof.ending}: {proof.reason})."
+        text = f"'{unit}' is down ({release.ending}: {release.reason})."
         self._view.outbox.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:
@@ -374,9 +379,9 @@ class ExclusiveController:
                 run.release_unknown()
                 self._view.outbox.enqueue([unit])
 
-        self._proposals.put(proof, settled)
+        self._proposals.put(release, settled)
 
-    # What others ask and tell
+    # Queries and notifications from other components
 
     def run_state(self, unit: UnitName) -> RunState | None:
         """Return the state of an exclusive unit under this node's current grant; None if there is none."""
@@ -384,14 +389,14 @@ class ExclusiveController:
         return run.state if run is not None and grant is not None and run.epoch == grant.epoch else None
 
     def granted(self) -> Iterator[UnitName]:
-        """Name the units whose gates may have to open at any moment."""
+        """Yield the units whose gates may have to open at any moment."""
         return (unit for unit, run in self._runs.items() if run.state is not RunState.RELEASING)
 
     @property
     def is_holding(self) -> bool:
         """Whether an exclusive unit may be running here, whoever started it.
 
-        It is one by this node's own annotation, by the one that counts, or by the grant under which it runs.
+        A unit counts as exclusive by the local annotation, by the adopted annotation, or by its grant.
         """
         if any(epoch != EPOCH_NONE for epoch in self._view.open_gates.values()):
             return True
@@ -403,7 +408,7 @@ class ExclusiveController:
         return is_unread or not view.observed(unit).is_still or view.jobs.is_stale(unit)
 
     def close_all(self) -> bool:
-        """Close every gate; return whether a start may have passed one that has not shown yet."""
+        """Close every gate; return whether a start may have passed a gate without being observed yet."""
         for unit in list(self._view.open_gates):
             self._gates.close(unit)
         return bool(self._view.jobs.stale)
@@ -418,12 +423,12 @@ class ExclusiveController:
             self._runs[unit].attempt.note_gate_passed()
 
     def is_starting(self, unit: UnitName) -> bool:
-        """Whether a start of an exclusive unit is under way that nobody asked for but the keeper."""
+        """Whether this controller's own start job for the unit is unfinished."""
         run = self._runs.get(unit)
         return run is not None and run.is_starting
 
     def forgive(self, unit: UnitName) -> None:
-        """Forget a stop that a later word has overtaken, or may: what it takes down has not ended."""
+        """Reset the run after a stop that a later request may supersede: the stop is not an exit."""
         run = self._runs.get(unit)
         if run is not None:
             run.reset()

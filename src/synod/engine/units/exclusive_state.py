@@ -124,12 +124,12 @@ _FAILED_RESULTS: Final = ("failed", "timeout", "dependency", "error")
 class Attempt:
     """Evidence about the latest attempt to run the unit. The fields are independent of each other."""
 
-    was_shut: bool = False
+    was_gate_closed: bool = False
     """A start condition closed the gate while the unit ran or started, so PID 1 may have skipped a start.
 
     A gate that is closed because of a stop job does not count.
     """
-    is_overdue: bool = False
+    was_gate_late: bool = False
     """The gate opened for a start that is not known to have waited for it.
 
     PID 1 may have skipped that start just before: at boot, or while the unit ran elsewhere, no job waits.
@@ -158,9 +158,9 @@ class Attempt:
         is_old = seen.was_skipped and not self.was_up
         return bool(self.failure) or (seen.active == "failed" and not is_old)
 
-    def is_unclean(self, ending: StopReason, seen: LocalUnit) -> bool:
+    def is_unclean(self, reason: StopReason, seen: LocalUnit) -> bool:
         """Whether a stop has left the unit failed."""
-        return ending is StopReason.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
+        return reason is StopReason.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
 
     def note_unsure(self, *, is_unsure: bool) -> None:
         """Record whether the loss of the next or the last job would go unnoticed."""
@@ -178,25 +178,25 @@ class Attempt:
     def note_gate(self, seen: LocalUnit, *, was_open: bool, is_open: bool) -> None:
         """Record whether PID 1 may have skipped a start, after the controller has set the gate."""
         if not is_open:
-            self.was_shut = True
+            self.was_gate_closed = True
         elif seen.is_up or seen.is_populated:
             self.forget_skips()
         elif not was_open and seen.is_down:
-            self.is_overdue = True
+            self.was_gate_late = True
         self.was_up = self.was_up or seen.is_up
 
     def note_gate_passed(self) -> None:
         """Record that a start waited at the gate until it opened."""
-        self.is_overdue = False
+        self.was_gate_late = False
 
     def note_progress(self, seen: LocalUnit, *, is_started: bool) -> None:
         """Update ``has_begun`` and ``was_moving``. ``is_started`` is false after a reset."""
         is_moving = seen.active in MOVING_STATES
         self.was_moving = self.was_moving or is_moving
         if seen.is_up:
-            self.has_begun = is_started and self.was_shut
+            self.has_begun = is_started and self.was_gate_closed
         else:
-            self.has_begun = is_started and not self.was_shut and (self.has_begun or is_moving)
+            self.has_begun = is_started and not self.was_gate_closed and (self.has_begun or is_moving)
 
     def note_result(self, done: JobDone, seen: LocalUnit) -> None:
         """Record the result of the agent's start or stop job."""
@@ -212,7 +212,7 @@ class Attempt:
 
     def forget_skips(self) -> None:
         """Forget that PID 1 may have skipped a start."""
-        self.was_shut = self.is_overdue = False
+        self.was_gate_closed = self.was_gate_late = False
 
     def reset(self) -> None:
         """Forget the evidence that would make a unit that is down count as exited."""
@@ -227,7 +227,7 @@ class ExclusiveRun:
     """
 
     epoch: Epoch
-    word: int = 0
+    handled_revision: int = 0
     """Log index of the last stop request that this run has handled, or a later index."""
     attempt: Attempt = field(default_factory=Attempt)
     state: RunState = RunState.WAITING
@@ -235,7 +235,7 @@ class ExclusiveRun:
     """WAITING or RUNNING: the state that the run left for EXITED or RELEASING. It may return there."""
     job: int | None = None
     """Number of the agent's unfinished job, in the four states that have such a job."""
-    ending: Release | None = None
+    exit_report: Release | None = None
     """The release that reports the exit: in EXITED and FAILED_STOPPING, and in RELEASING after them."""
     is_prepared: bool = False
     """PID 1 was asked to load the unit ahead of its start."""
@@ -283,7 +283,7 @@ class ExclusiveRun:
         if self.state is RunState.EXITED:
             was_started = self.origin is RunState.RUNNING
             self._advance(RunInput.REVIVED if was_started else RunInput.REVIVED_AFTER_RESET)
-            self.ending = None
+            self.exit_report = None
 
     def note_progress(self, seen: LocalUnit) -> None:
         """Record whether the next agent may count the unit as exited if it finds it down."""
@@ -293,12 +293,12 @@ class ExclusiveRun:
     def reset(self) -> None:
         """Abandon the attempt: from now on a unit that is down has not exited. A job is not canceled."""
         self._advance(RunInput.RESET)
-        self.origin, self.ending = RunState.WAITING, None
+        self.origin, self.exit_report = RunState.WAITING, None
         self.attempt.reset()
 
-    def exited(self, ending: Release) -> None:
-        """Record that the unit failed or finished; ``ending`` will report that to the log."""
-        self.origin, self.ending = self.state, ending
+    def exited(self, exit_report: Release) -> None:
+        """Record that the unit failed or finished; ``exit_report`` will report that to the log."""
+        self.origin, self.exit_report = self.state, exit_report
         self._advance(RunInput.EXIT)
 
     def release(self) -> None:
@@ -309,7 +309,7 @@ class ExclusiveRun:
 
     def release_unknown(self) -> None:
         """Return to the state before release(), so that the controller decides again."""
-        if self.ending is not None:
+        if self.exit_report is not None:
             self._advance(RunInput.UNKNOWN_OUTCOME_AFTER_EXIT)
         elif self.origin is RunState.RUNNING:
             self._advance(RunInput.UNKNOWN_OUTCOME_AFTER_START)
@@ -320,44 +320,44 @@ class ExclusiveRun:
         """Record that PID 1 was asked to load the unit."""
         self.is_prepared = True
 
-    def is_overtaken(self, row: Row, seen: LocalUnit) -> bool:
+    def is_restart_superseded(self, row: Row, seen: LocalUnit) -> bool:
         """Take note of a new stop request in the log; return whether it arrived during a restart job.
 
         The start half of that job would ask at the gate, and count as a later start request.
         """
-        if row.desired is not Desired.STOPPED or row.revision == self.word or seen.is_unclear:
+        if row.desired is not Desired.STOPPED or row.revision == self.handled_revision or seen.is_unclear:
             return False
-        self.word = row.revision
+        self.handled_revision = row.revision
         return seen.job in RESTART_JOBS and not self.has_job
 
     def _advance(self, cause: RunInput) -> None:
         self.state = RUN_TRANSITIONS.next(self.state, cause)
 
 
-def _started_earlier(epoch: Epoch, attempt: Attempt, ending: Release | None = None) -> ExclusiveRun:
+def _started_earlier(epoch: Epoch, attempt: Attempt, exit_report: Release | None = None) -> ExclusiveRun:
     """Return the run of a unit that an earlier agent started, and whose exit it may have recorded."""
     run = ExclusiveRun(epoch, attempt=attempt)
     run.found_started()
-    if ending is not None:
-        run.exited(ending)
+    if exit_report is not None:
+        run.exited(exit_report)
     return run
 
 
 def inherited(
     node: NodeName, gates: Mapping[UnitName, Epoch], saved: Mapping[UnitName, SavedRun]
 ) -> dict[UnitName, ExclusiveRun]:
-    """Return how far an earlier agent has got, by the gates that it left open and by its memos."""
+    """Rebuild the runs of an earlier agent of this boot from its open gates and its saved state."""
     granted = {unit: epoch for unit, epoch in gates.items() if epoch != EPOCH_NONE}
-    courses = {unit: _started_earlier(epoch, Attempt(is_inherited=True)) for unit, epoch in granted.items()}
+    runs = {unit: _started_earlier(epoch, Attempt(is_inherited=True)) for unit, epoch in granted.items()}
     for unit, record in saved.items():
         begun = record.begun_epoch if isinstance(record, SavedExclusiveRun) else EPOCH_NONE
         if begun and gates.get(unit, begun) == begun:
-            courses[unit] = _started_earlier(begun, Attempt(is_inherited=True, has_begun=True))
-        if record.is_start_pending and unit in courses:
-            courses[unit].attempt.note_unsure(is_unsure=True)
-        ending = record.release if isinstance(record, SavedExclusiveRun) else None
-        if ending is None or (ending.unit, ending.node) != (unit, node):
-            continue  # one that was copied here would give back the grant of a copy that may run
-        if gates.get(unit, ending.epoch) == ending.epoch:
-            courses[unit] = _started_earlier(ending.epoch, Attempt(), ending)
-    return courses
+            runs[unit] = _started_earlier(begun, Attempt(is_inherited=True, has_begun=True))
+        if record.is_start_pending and unit in runs:
+            runs[unit].attempt.note_unsure(is_unsure=True)
+        exit_report = record.release if isinstance(record, SavedExclusiveRun) else None
+        if exit_report is None or (exit_report.unit, exit_report.node) != (unit, node):
+            continue  # a record copied from another node would release the grant of a running instance
+        if gates.get(unit, exit_report.epoch) == exit_report.epoch:
+            runs[unit] = _started_earlier(exit_report.epoch, Attempt(), exit_report)
+    return runs

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The gates of this node: the files by which PID 1 lets a unit start (safety rule 2.1).
+"""The two mechanisms that hold back the start of a local unit: gates and start locks.
 
-Whether a unit may start is for the keeper to say. Here is what holds for all of them: no gate opens under a
-grant before the lease is fresh, its fuse burns, and the log has this node's annotation. Nor while
-this node's stop is on its way into the log: a later start has to ask, or that stop would undo it.
+A gate is a file that PID 1 checks as a start condition (safety rule 2.1). The controllers decide whether a
+unit may start. Gates adds the conditions that apply to every grant: the lease is fresh, the watchdog is
+armed, and the log has this node's annotation. A gate also stays closed while this node's stop request is
+uncommitted. A later start must then make its own request, or the stop would undo it.
 
-Turns of this node's units that must not start at the same time as others (Serialize=).
-
-A start that is otherwise free to begin asks the log first; the turn is given back when its job has ended.
+A start lock keeps units with Serialize= from starting at the same time. A node acquires the lock through the
+log when nothing else delays the start, and releases it when the start has ended.
 """
 
 from synod.base.ids import Epoch, UnitName
@@ -21,7 +21,7 @@ from synod.model.state import Change
 
 
 class Gates:
-    """Opens and closes; which ones are open is in ``NodeView.open_gates``."""
+    """Opens and closes gates. ``NodeView.open_gates`` lists the open gates."""
 
     def __init__(self, view: NodeView, proposals: Proposals, found_open: dict[UnitName, Epoch]) -> None:
         self._view = view
@@ -29,10 +29,10 @@ class Gates:
         self._open = dict(found_open)
         view.share_open_gates(self._open)
         self._sources: dict[UnitName, str] = {}
-        """What the open gates say of the node from which a unit comes: a later start must not look there."""
+        """The source node written in each open gate. A later start must not read an outdated source."""
 
     def set(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
-        """Open a gate if that is safe, else close it; one that is as it should be is not touched."""
+        """Open a gate if ``is_open`` and that is safe, else close it. An unchanged gate is not written."""
         if is_open and grant.epoch != EPOCH_NONE:
             is_open = self._view.may_open and (unit in self._open or self._view.is_spec_committed(unit))
             is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
@@ -59,40 +59,40 @@ class Gates:
 
 
 class StartLocks:
-    """Takes turns and gives them back."""
+    """Acquires and releases the start locks of this node's units."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
         self._proposals = proposals
-        self._asking: dict[UnitName, Epoch] = {}
+        self._proposed: dict[UnitName, Epoch] = {}
 
-    def is_free(self, unit: UnitName, grant: Grant) -> bool:
-        """Whether a unit may start now as far as others are concerned; else ask for its turn."""
+    def try_acquire(self, unit: UnitName, grant: Grant) -> bool:
+        """Return whether Serialize= lets the unit start now. If not, propose to take the lock if free."""
         state = self._view.state
         if unit not in state.edges.serialized:
             return True
-        if self.has(unit, grant):
-            return unit not in self._asking  # else it is being given back
+        if self.is_held(unit, grant):
+            return unit not in self._proposed  # else the lock is being released
         if start_lock_holder(state.rows, state.edges, unit) is None:
-            self._say(unit, grant, is_over=False)
+            self._propose(unit, grant, is_over=False)
         return False
 
-    def has(self, unit: UnitName, grant: Grant) -> bool:
-        """Whether it is a unit's turn to start."""
+    def is_held(self, unit: UnitName, grant: Grant) -> bool:
+        """Whether the log lists this grant as a holder of the start lock."""
         return is_start_lock_of(self._view.row(unit), grant)
 
-    def end(self, unit: UnitName, grant: Grant) -> None:
-        """Let others start: the unit is up, or cannot start any more."""
-        self._say(unit, grant, is_over=True)
+    def release(self, unit: UnitName, grant: Grant) -> None:
+        """Propose to release the lock: the unit is up, or can no longer start."""
+        self._propose(unit, grant, is_over=True)
 
-    def _say(self, unit: UnitName, grant: Grant, *, is_over: bool) -> None:
-        if self._asking.get(unit) == grant.epoch:
+    def _propose(self, unit: UnitName, grant: Grant, *, is_over: bool) -> None:
+        if self._proposed.get(unit) == grant.epoch:
             return
-        self._asking[unit] = grant.epoch
+        self._proposed[unit] = grant.epoch
 
         def settled(_: Change | None) -> None:
-            self._asking.pop(unit, None)
+            self._proposed.pop(unit, None)
             self._view.outbox.enqueue([unit])
 
-        turn = StartLock(unit=unit, node=self._view.me, epoch=grant.epoch, is_over=is_over)
-        self._proposals.put(turn, settled)
+        command = StartLock(unit=unit, node=self._view.me, epoch=grant.epoch, is_over=is_over)
+        self._proposals.put(command, settled)

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node tells the log about itself: that it is there, its annotations, the state of its units.
+"""Reports this node to the log: its registration, its annotations, its fence devices and its units' states.
 
-The first report of every agent is its registration. Until that entry is applied the state is a replay of the
-past, and nothing is done from it.
+The first report of every agent is its registration. Until that entry is applied, the replicated state is a
+replay of the past, and the node does not act on it.
 """
 
 from collections.abc import Mapping
@@ -31,8 +31,8 @@ from synod.model.state import Change
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
-"""Observations of this long are committed together: little is decided from them."""
-FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
+"""Observations within this span are committed together, because few decisions depend on them."""
+REGISTRATION_TIMEOUT_USEC: Final = Usec(365 * 86400 * USEC_PER_SEC)
 """A registration is repeated until there is a quorum."""
 
 
@@ -48,30 +48,30 @@ class Reporter:
         self._oneshot_results = per_node.oneshot_results
         self._lease = lease
         self._devices: tuple[NodeName, ...] | None = None
-        """Nodes that this one could fence; None until its devices have been asked."""
+        """Nodes that this node can fence; None until its devices have been queried."""
         self._is_registering = False
         self._is_reporting = False
         self._compared: Mapping[UnitName, UnitSpec] | None = None
-        """The annotations that the log was found to know: they are compared once."""
+        """The local annotations that were last compared with the log, so that they are compared once."""
         self._observed: dict[UnitName, str] = {}
         self._changed: dict[UnitName, None] = {}
-        """Those of them that may be news: a report does not look at the thousand others."""
+        """Units whose state the log may not have. A report checks only these, not every unit."""
         self._stopped: dict[UnitName, None] = {}
-        """Instances of what runs everywhere that have had a stop job since they were up."""
+        """Instances of per-node units that have had a stop job since they were last up."""
         self._releasing_claims: dict[UnitName, None] = {}
         view.share_releasing_claims(self._releasing_claims)
         self._observe_at: Usec | None = None
         self._is_observing = False
-        """Whether observations are on their way: the next ones wait, or could be overtaken by them."""
+        """An Observe proposal is unsettled. The next proposal waits, or they could be reordered."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When the next observations are due."""
+        """When the next observations must be proposed."""
         return None if self._is_observing else self._observe_at
 
     @property
     def is_complete(self) -> bool:
-        """Whether this node may speak for its units: registered, and its units have been read."""
+        """Whether this node can report on its units: it is registered and has read them."""
         return self._view.is_current and self._view.are_units_read
 
     def set_devices(self, targets: tuple[NodeName, ...]) -> None:
@@ -83,7 +83,7 @@ class Reporter:
         self._view.set_registered(is_registered=False)
 
     def reconcile(self) -> None:
-        """Report what the log does not know yet."""
+        """Propose the registration, annotations and fence devices if the log does not have them."""
         view = self._view
         row = view.state.nodes.get(view.me)
         if row is None or view.is_shutting_down or view.is_leaving:
@@ -96,8 +96,8 @@ class Reporter:
             self.register_again()
             self._register()
         elif view.are_units_read and view.is_current:
-            # With a fence device for this node its units need no fuse, and run on without a quorum. A fuse
-            # is promised only while it burns, or while nothing needs it; it is recalled at any time.
+            # A node with a fence device needs no watchdog, and its units keep running without a quorum.
+            # Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
             has_watchdog = not view.is_fenceable
             if row.has_watchdog != has_watchdog and (view.is_protected or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
@@ -120,7 +120,7 @@ class Reporter:
             if change is not None and not change.refusal:
                 view.set_registered(is_registered=True)
                 view.outbox.enqueue([*view.specs, *view.state.rows])
-                self._tell_again()
+                self._report_again()
 
         row = view.state.nodes[view.me]
         command = SetNode(
@@ -128,14 +128,14 @@ class Reporter:
             state=NodeState.ONLINE,
             boot=view.boot,
             has_watchdog=has_watchdog,
-            # What is said of a fuse holds for this agent: it may end before the word is in the log.
+            # The announcement is valid only for this agent, which may die before it is committed.
             since=row.since if has_watchdog is not None else None,
             lease_usec=self._lease,
         )
-        self._proposals.put(command, settled, timeout_usec=FOR_EVER)
+        self._proposals.put(command, settled, timeout_usec=REGISTRATION_TIMEOUT_USEC)
 
-    def _tell_again(self) -> None:
-        """Report what ran on, or stayed down, while this node was lost: no change of state would tell."""
+    def _report_again(self) -> None:
+        """Report the units whose state the log dropped while this node was lost, even if unchanged."""
         view = self._view
         for unit, row in view.state.rows.items():
             if row.observed.get(view.me) == UNHEARD and view.me not in row.found:
@@ -154,16 +154,16 @@ class Reporter:
         known = {
             unit: row.reports[view.me] for unit, row in view.state.rows.items() if view.me in row.reports
         }
-        book = view.state.specs
-        changed = [unit for unit, spec in view.specs.items() if not book.is_same(known.get(unit, ""), spec)]
+        index = view.state.specs
+        changed = [unit for unit, spec in view.specs.items() if not index.is_same(known.get(unit, ""), spec)]
         gone = [unit for unit in known if unit not in view.specs]
         for unit in (*changed, *(unit for unit in view.specs if unit not in self._observed)):
             if view.me in view.row(unit).observed:
-                self.unit_seen(unit)  # its news may have come while this agent knew no annotation of it
-        news = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
-        if len(news) < len(changed) + len(gone):
-            self._compared = None  # whether the rest runs is known when it was read
-        if not news:
+                self.unit_seen(unit)  # it may have changed while this agent had no annotation for it
+        to_report = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
+        if len(to_report) < len(changed) + len(gone):
+            self._compared = None  # compare again when PID 1 has answered for the stale units
+        if not to_report:
             return
         self._is_reporting = True
 
@@ -172,7 +172,7 @@ class Reporter:
 
         reports = tuple(
             SpecReport(unit=unit, spec=view.specs.get(unit), is_running=self._is_running(unit))
-            for unit in first_piece(news, view.specs)
+            for unit in first_piece(to_report, view.specs)
         )
         self._proposals.put(ReportSpecs(node=view.me, reports=reports), settled)
 
@@ -182,8 +182,8 @@ class Reporter:
         Whether a grant accounts for that is seen when the report is applied: it may be gone by then.
         """
         view, adopted = self._view, self._view.row(unit).spec
-        was_free = adopted is not None and not adopted.is_exclusive
-        return (unit in view.specs or was_free) and not view.observed(unit).is_still
+        was_per_node = adopted is not None and not adopted.is_exclusive
+        return (unit in view.specs or was_per_node) and not view.observed(unit).is_still
 
     def _report_devices(self) -> None:
         view = self._view
@@ -197,7 +197,7 @@ class Reporter:
         self._proposals.put(ReportDevices(node=view.me, targets=self._devices), settled)
 
     def unit_seen(self, unit: UnitName) -> None:
-        """Take a unit's state for the next report; one that cannot be read is none."""
+        """Queue a unit's state for the next report, unless PID 1 could not be asked."""
         if self._view.observed(unit).is_unclear:
             return
         self._note_stop(unit)
@@ -209,17 +209,17 @@ class Reporter:
             self._observe(unit, active)
             is_awaited = active == "activating" and unit in view.state.edges.before
             is_urgent = is_contested(view, unit) or (is_awaited and not view.is_exclusive(unit))
-            # A stop holds the parts of what the log has seen up; the next agent could not tell of it.
-            is_word = unit in self._stopped or (active in UP_STATES and not view.is_exclusive(unit))
-            is_urgent = is_urgent or (is_word and unit in view.state.edges.stopped_with)
-            due = Usec(view.now + (0 if is_urgent else OBSERVE_USEC))
-            self._observe_at = due if self._observe_at is None else min(due, self._observe_at)
+            # A stop propagates only from a unit that the log has seen up; the next agent cannot report it.
+            may_propagate = unit in self._stopped or (active in UP_STATES and not view.is_exclusive(unit))
+            is_urgent = is_urgent or (may_propagate and unit in view.state.edges.stopped_with)
+            deadline = Usec(view.now + (0 if is_urgent else OBSERVE_USEC))
+            self._observe_at = deadline if self._observe_at is None else min(deadline, self._observe_at)
 
     def _observe(self, unit: UnitName, active: str) -> None:
         self._observed[unit], self._changed[unit] = active, None
 
     def _note_stop(self, unit: UnitName) -> None:
-        """Tell a stop from a crash; what a shutdown takes along is started again without its provider."""
+        """Distinguish a stop from a crash. A stop at shutdown does not count: the unit starts again."""
         view, seen = self._view, self._view.observed(unit)
         if unit in self._per_node.requested_stops:
             self._stopped.pop(unit, None)
@@ -233,19 +233,21 @@ class Reporter:
             self._stopped.pop(unit, None)
 
     def _is_stopped(self, unit: UnitName) -> bool:
-        """Of a stop that the log has asked for, it is told only that an instance is not up to stay.
+        """Return ``Observation.is_stopped`` for a unit.
 
-        What it has held for that stop may have been started since.
+        For a stop that the log requested, it is true only while the instance is still up. The units that the
+        log kept down for that stop may have been started since.
         """
         if unit in self._per_node.requested_stops:
             return self._observed[unit] in UP_STATES
         return unit in self._stopped
 
     def _state(self, unit: UnitName) -> str:
-        """Return what is told of a unit: it is not down while something is left of it.
+        """Return the state to report. A unit is not reported as down while it has a process.
 
-        Nor in the middle of a restart, if it has no grant that would tell that it comes again; nor while
-        its start waits and others come after it, or, if it has rivals, for nothing but its claim.
+        A per-node unit is also reported as activating in the middle of a restart, since no grant shows that
+        it will return; while its start job waits and other units are ordered after it; and, with Conflicts=,
+        while its start waits only for its claim.
         """
         seen = self._view.observed(unit)
         if seen.sub == AUTO_RESTART:
@@ -258,27 +260,27 @@ class Reporter:
         return "deactivating" if seen.is_down and seen.is_populated else seen.active
 
     def stays_down(self, unit: UnitName) -> None:
-        """Report what runs everywhere and will not come up here, if the log waits for word of it.
+        """Report a per-node instance that will not come up here, if the log waits for its state.
 
-        Its start was skipped, or asked for while this node had no agent: no change of state would tell.
+        Its start was skipped, or was requested while this node had no agent, so its state does not change.
         """
         view, row = self._view, self._view.row(unit)
         is_awaited = row.is_wanted and (
-            view.me not in row.observed or self._oneshot_results.untold(unit) is not None
+            view.me not in row.observed or self._oneshot_results.unreported(unit) is not None
         )
         if is_awaited and view.observed(unit).is_gone and not view.jobs.is_being_started(unit):
             self._observe(unit, self._state(unit))
             self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
     def recheck(self, unit: UnitName) -> None:
-        """Take note of a unit that was touched; report whether a copy runs that counts as found.
+        """Check an enqueued unit at the next report, and report the state of a pre-existing instance.
 
-        That is so when nobody had heard of this node. It may not be annotated here any more, and is read
-        only since it counts.
+        The log also assumes such an instance on a node that it could not reach. The unit may no longer be
+        annotated here, and is then read only because the log counts it.
         """
         view, row = self._view, self._view.row(unit)
         if unit in self._observed:
-            self._changed[unit] = None  # the log may have forgotten what it was told
+            self._changed[unit] = None  # the log may have dropped the last report
         is_unread = unit not in view.observed_units or view.may_be_starting(unit)
         if view.me not in row.found or not self.is_complete or is_unread:
             return
@@ -287,19 +289,18 @@ class Reporter:
             self._observe(unit, self._state(unit))
             self._observe_at = Usec(view.now + OBSERVE_USEC)
 
-    def _is_news(self, row: Row, active: str) -> bool:
-        """Whether the log does not know yet; that a found copy is down it may have known before."""
+    def _is_unreported(self, row: Row, active: str) -> bool:
+        """Whether the state must be reported. For a pre-existing instance, "down" is always reported."""
         me = self._view.me
         is_unsure = row.unit in self._releasing_claims or (me in row.found and active in DOWN_STATES)
-        return (
-            row.observed.get(me) != active or is_unsure or self._oneshot_results.untold(row.unit) is not None
-        )
+        is_changed = row.observed.get(me) != active
+        return is_changed or is_unsure or self._oneshot_results.unreported(row.unit) is not None
 
     def _is_early(self, unit: UnitName, active: str) -> bool:
-        """Whether others would take a unit for down whose start has not shown yet.
+        """Whether reporting a unit as down would mislead others, because a start is not observed yet.
 
-        Rivals must not while a start may pass its gate. And the planner takes the first word of an instance
-        for the outcome of its start: what is to run beside it would go to another node.
+        A conflicting unit must not start while a start may pass this unit's gate. Also, the planner takes
+        the first report of an instance as the outcome of its start, and would move colocated units away.
         """
         view = self._view
         if active not in DOWN_STATES:
@@ -310,35 +311,35 @@ class Reporter:
         return is_first and view.jobs.is_being_started(unit) and not view.observed(unit).job
 
     def tick(self) -> None:
-        """Commit the observations that are due."""
+        """Propose the queued observations if their deadline has passed."""
         if self.deadline is None or self.deadline > self._view.now:
             return
         if not self.is_complete:
             self._observe_at = Usec(self._view.now + OBSERVE_USEC)
             return
         self._observe_at = None
-        view, untold = self._view, self._oneshot_results.untold
+        view, unreported = self._view, self._oneshot_results.unreported
         known = ((unit, self._observed[unit]) for unit in self._changed if unit in view.state.rows)
-        news = [
+        to_report = [
             Observation(
-                unit=unit, active=active, is_stopped=self._is_stopped(unit), oneshot_result=untold(unit)
+                unit=unit, active=active, is_stopped=self._is_stopped(unit), oneshot_result=unreported(unit)
             )
             for unit, active in known
-            if self._is_news(view.state.rows[unit], active)
+            if self._is_unreported(view.state.rows[unit], active)
         ]
-        self._changed = {one.unit: None for one in news}
-        changed = tuple(one for one in news if not self._is_early(one.unit, one.active))
-        if len(changed) < len(news):
+        self._changed = {item.unit: None for item in to_report}
+        changed = tuple(item for item in to_report if not self._is_early(item.unit, item.active))
+        if len(changed) < len(to_report):
             self._observe_at = Usec(view.now + OBSERVE_USEC)
         if changed:
             self._is_observing = True
-            ended = (one.unit for one in changed if one.active in DOWN_STATES)
+            ended = (item.unit for item in changed if item.active in DOWN_STATES)
             self._releasing_claims.update({unit: None for unit in ended if is_contested(view, unit)})
             report = Observe(node=view.me, observations=changed, applied=view.state.applied)
             self._proposals.put(report, self._observed_settled)
 
     def _observed_settled(self, change: Change | None) -> None:
-        """Go on with what has been seen meanwhile, or again with what did not get into the log."""
+        """Allow the next report; schedule a retry if the outcome of this report is unknown."""
         self._is_observing = False
         if change is None:
             self._observe_at = self._observe_at or Usec(self._view.now + OBSERVE_USEC)

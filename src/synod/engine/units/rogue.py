@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Copies that run on this node without a grant: those that were found, and those that are rogue.
+"""Handles instances of exclusive units that run on this node without a grant.
 
-Law 1: a copy that ran when this node first annotated the unit was *found*: it is left alone until it is
-       granted, or until somebody stops the unit (safety rule 7.2).
-Law 2: any other exclusive unit that is up without a grant is a rogue copy: somebody has passed the gate by
-       force. It is alarmed and stopped, or only alarmed with RogueCopy=alarm (safety rule 2.4).
-Law 3: no verdict before the log knows this node's present annotation: until then the report that it was
-       found may be on its way.
+- An instance that was running when this node first annotated the unit is *pre-existing* (``Row.found``). It
+  keeps running until it is granted or until somebody stops the unit (safety rule 7.2).
+- Any other instance is *rogue*: somebody has bypassed the gate. The node raises an alarm and stops the
+  instance, or only raises the alarm with RogueCopy=alarm (safety rule 2.4).
+- Nothing is decided before the log has this node's current annotation, because the report of a pre-existing
+  instance may still be uncommitted.
 """
 
 from synod.base.ids import UnitName
@@ -19,7 +19,7 @@ from synod.model.unit_state import DOWN_JOBS, LocalUnit
 
 
 class RogueInstances:
-    """Looks at exclusive units of this node that hold no grant."""
+    """Checks this node's exclusive units that have no grant."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
@@ -27,7 +27,7 @@ class RogueInstances:
         self._rogues: dict[UnitName, None] = {}
 
     def forged(self, text: str) -> None:
-        """Tell that somebody wrote a file of the agent's; what was started by it is found by its unit."""
+        """Raise an alarm about a forged runtime file. reconcile() finds a unit that it has let start."""
         alarm(self._view, self._proposals, MessageId.FORGED_FILE, f"{self._view.me}: {text}.")
 
     def forget(self, unit: UnitName) -> None:
@@ -35,7 +35,7 @@ class RogueInstances:
         self._rogues.pop(unit, None)
 
     def reconcile(self, unit: UnitName, seen: LocalUnit) -> None:
-        """Draw the conclusion from a unit without a grant."""
+        """Raise an alarm about a unit without a grant, or stop it, if its state calls for that."""
         view, row = self._view, self._view.row(unit)
         if seen.is_unclear:
             return
@@ -49,7 +49,7 @@ class RogueInstances:
             self._alarm(unit, row, seen)
 
     def _is_known(self, row: Row) -> bool:
-        """Whether the log has the present annotation of this node, and not only an earlier one."""
+        """Whether the log has this node's current annotation, and not only an earlier version."""
         own, known = self._view.specs.get(row.unit), row.reports.get(self._view.me)
         return known is not None and (own is None or self._view.state.specs.is_same(known, own))
 
@@ -57,16 +57,16 @@ class RogueInstances:
         return row.desired is Desired.STOPPED and row.revision > row.found[self._view.me]
 
     def _stop(self, unit: UnitName, seen: LocalUnit) -> None:
-        is_going = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_shutting_down
-        if not is_going and unit not in self._view.stop_failed:
+        is_stopping = seen.active == "deactivating" or seen.job in DOWN_JOBS or self._view.is_shutting_down
+        if not is_stopping and unit not in self._view.stop_failed:
             self._view.jobs.stop(unit)
 
     def _alarm(self, unit: UnitName, row: Row, seen: LocalUnit) -> None:
         holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
         held = f"{holders} holds it" if holders else "nobody holds it"
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
-        what = "it is stopped" if is_stopped else f"RogueCopy=alarm; stop it there: systemctl stop {unit}"
-        text = f"'{unit}' runs on {self._view.me} without a grant, and {held}: {what}."
+        action = "it is stopped" if is_stopped else f"RogueCopy=alarm; stop it there: systemctl stop {unit}"
+        text = f"'{unit}' runs on {self._view.me} without a grant, and {held}: {action}."
         alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit)
         if is_stopped:
             self._stop(unit, seen)

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is told when nodes disagree on a unit: annotations that differ, and copies that are too many.
+"""Reports disagreements between nodes about a unit: differing annotations, and too many instances.
 
-Every node tells its own journal that its annotation is not the one that counts; the leader alarms conflicts,
-so that one entry in the log tells all. Nothing is started or stopped from here.
+A node whose annotation differs from the adopted annotation writes that to its own journal. Only the leader
+raises the alarm about too many instances, so that the log gets a single entry. This module starts and stops
+nothing.
 """
-
 
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_WARNING, MessageId
@@ -15,7 +15,7 @@ from synod.model.rows import Row
 
 
 class SpecDrift:
-    """Says each thing once for as long as it is so."""
+    """Reports each disagreement once, and again only if it changes."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
@@ -29,14 +29,14 @@ class SpecDrift:
         self._view.outbox.enqueue(unit for unit, row in self._view.state.rows.items() if row.found)
 
     def reconcile(self, unit: UnitName) -> None:
-        """Look at a unit that something has touched."""
+        """Check a unit whose row or local state has changed."""
         row = self._view.state.rows.get(unit)
         if row is not None:
-            self._look_at_own(row)
+            self._check_own_annotation(row)
             if self._view.is_leading:
-                self._look_for_conflict(row)
+                self._check_instance_count(row)
 
-    def _look_at_own(self, row: Row) -> None:
+    def _check_own_annotation(self, row: Row) -> None:
         unit, spec, mine = row.unit, row.spec, row.reports.get(self._view.me)
         if spec is None or mine is None or self._view.state.specs.is_same(mine, spec):
             self._differing.pop(unit, None)
@@ -49,7 +49,7 @@ class SpecDrift:
             )
             self._view.outbox.report(MessageId.SPEC_DIFFERS, PRIORITY_WARNING, text, unit)
 
-    def _look_for_conflict(self, row: Row) -> None:
+    def _check_instance_count(self, row: Row) -> None:
         state = self._view.state
         text = adoption.conflict(row, state.nodes, state.specs)
         if not text:
