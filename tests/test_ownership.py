@@ -16,8 +16,6 @@ MUTATORS = {
     "add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "reverse",
     "setdefault", "sort", "update",
 }  # fmt: skip
-SHARED_RECORDS = {"jobs/": "jobs/request_state.py"}
-"""Exceptions: the modules with this prefix may write the fields of the records in that module."""
 PROPERTY_SETTERS = {"self.log_core.is_reluctant"}
 """Exceptions: these assignments call a setter in the interface of the log."""
 
@@ -105,8 +103,7 @@ def setters_with_several_callers(modules: Mapping[str, str]) -> dict[str, set[st
 
 @pytest.mark.parametrize("module", MODULES)
 def test_no_component_writes_the_attributes_of_another(module: str) -> None:
-    shared = [records for prefix, records in SHARED_RECORDS.items() if module.startswith(prefix)]
-    fields = {field for name in (module, *shared) for field in record_fields(MODULES[name])}
+    fields = record_fields(MODULES[module])
     assert foreign_writes(MODULES[module], fields) - PROPERTY_SETTERS == set()
 
 

@@ -9,8 +9,8 @@ from synod.base.ids import NodeName
 from synod.config.terms import parse_share
 from synod.engine.dependencies.mirrors import LINGER_USEC
 from synod.engine.dependencies.start_check import CheckResult, Outlook
-from synod.engine.jobs.request_state import PendingRequest
-from synod.engine.protocol.requests import AwaitRequest, GateRequest, MoveTo, StartUnits, StopUnits
+from synod.engine.jobs.request_state import PendingAwait, PendingGate, PendingRequest
+from synod.engine.protocol.requests import MoveTo, StartUnits, StopUnits
 from synod.engine.units.per_node import OneshotResults
 from synod.model.snapshot import decode_state, encode_state
 from synod.model.unit_state import LocalUnit
@@ -297,13 +297,13 @@ def test_a_start_that_found_its_own_gate_closed_has_no_result(monkeypatch: pytes
     becomes(world, lambda: (runs(world), where(world, "web")) == ([1, 0], "c"), "it is made up for")
 
 
-@pytest.mark.parametrize(("kind", "is_stalled"), [(AwaitRequest, True), (GateRequest, False)])
+@pytest.mark.parametrize(("kind", "is_stalled"), [(PendingAwait, True), (PendingGate, False)])
 def test_an_instance_that_is_down_does_not_stall_its_own_gate(
-    kind: type[AwaitRequest], *, is_stalled: bool
+    kind: type[PendingRequest], *, is_stalled: bool
 ) -> None:
     world = prepared()
     node = node_of(world, "a")
-    one = PendingRequest(0, kind(unit=u("tables")), node.view.now, node.view.now)
+    one = kind(0, u("tables"), node.view.now, node.view.now, node.view.now)
     result = CheckResult(Outlook.WAITING, "", stalled=u("tables"))
     assert not node._components.start_requests._start_wait.is_stalled(one, result)
     world.run(2 * SEC)

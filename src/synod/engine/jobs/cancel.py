@@ -19,7 +19,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
 from synod.engine.dependencies.start_check import StartCheck
-from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.request_state import JobInput, JobState, PendingGate, RequestState
 from synod.engine.protocol.effects import Reply
 from synod.engine.protocol.requests import GateRequest
 from synod.engine.units.exclusive import ExclusiveController
@@ -41,9 +41,9 @@ class Cancellations:
         self._start_check = start_check
         self._exclusive = exclusive
         self._proposals = proposals
-        self._asking: dict[UnitName, PendingRequest] = {}
+        self._asking: dict[UnitName, PendingGate] = {}
         """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
-        self._passed: dict[UnitName, PendingRequest] = {}
+        self._passed: dict[UnitName, PendingGate] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
         """Starts past their gates whose job was dropped, and whether the gate was open then."""
@@ -51,7 +51,7 @@ class Cancellations:
         exclusive.defer_starts_of(self._dropped)
         view.share_past_gate(self._passed)
 
-    def passed(self, one: PendingRequest) -> None:
+    def passed(self, one: PendingGate) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
         self._passed[one.unit] = one
         self._settle(one.unit)
@@ -63,7 +63,7 @@ class Cancellations:
         if unit in self._asking or unit in self._passed:
             self._view.jobs.invalidate(unit)
 
-    def is_unsure(self, one: PendingRequest) -> bool:
+    def is_unsure(self, one: PendingGate) -> bool:
         """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
         return one.unit in self._asking and self._view.jobs.is_stale(one.unit)
 
@@ -86,7 +86,7 @@ class Cancellations:
             self._exclusive.forgive(unit)
         self._view.outbox.enqueue([unit])
 
-    def _look_at_dropped(self, one: PendingRequest) -> bool:
+    def _look_at_dropped(self, one: PendingGate) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
         unit, seen = one.unit, self._view.observed(one.unit)
         if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
@@ -96,14 +96,12 @@ class Cancellations:
             self._settle(unit)
         return False
 
-    def is_canceled(self, one: PendingRequest) -> bool:
+    def is_canceled(self, one: PendingGate) -> bool:
         """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
-        if not isinstance(one.request, GateRequest):
-            return False
         unit = one.unit
         is_past = self._exclusive.is_open(unit) and not self._view.observed(unit).is_still
         is_gone = self._is_gone(one, is_past=is_past or self._exclusive.is_starting(unit))
-        if one.has_job:
+        if one.job_state is not JobState.UNSEEN:
             self._asking[unit] = one
         elif self._asking.get(unit) is one:
             self._let_go(unit)
@@ -114,38 +112,54 @@ class Cancellations:
         if self._view.observed(unit).is_gone:
             self._view.outbox.enqueue([unit])
 
-    def _is_gone(self, one: PendingRequest, *, is_past: bool) -> bool:
+    def _is_gone(self, one: PendingGate, *, is_past: bool) -> bool:
         """Follow a start from its question on; the answer waits until there is a wish to take back.
 
         ``is_past`` says that the unit may have begun: then it ends as any other does.
         """
         view, seen = self._view, self._view.observed(one.unit)
+        is_committed = one.state is RequestState.COMMITTED
         # A claim needs no wish, but without its start there is none, and the gate would never open.
-        if one.is_committed and one.revision == 0 and not is_contested(view, one.unit):
-            one.has_job = False
+        if is_committed and one.revision == 0 and not is_contested(view, one.unit):
+            _ignore_job(one)
             return False
         if seen.is_unclear:
             return False
-        one.is_off = one.is_off and seen.is_gone
-        if not one.is_off:  # else what has happened since is not what has ended it
-            self._follow(one, is_past=is_past)
-        is_due = one.is_committed and view.is_current
-        if not one.has_job or not seen.is_gone or (one.is_off and not is_due):
-            one.is_read = False
-        elif not one.is_read:  # late news may tell of the start before this one, or not yet of the next
-            one.is_read = True
-            view.jobs.invalidate(one.unit)
-        is_sure = one.is_read and not view.jobs.is_stale(one.unit)
-        one.is_off = one.is_off or is_sure
-        return is_sure and is_due
+        if not seen.is_gone and one.job_state not in (JobState.UNSEEN, JobState.QUEUED):
+            one.advance_job(JobInput.UNIT_BUSY)
+        if one.job_state not in (JobState.CANCELED, JobState.CANCEL_DEFERRED):
+            self._follow(one, is_past=is_past)  # later events cannot be the cause of a cancellation
+        return seen.is_gone and self._confirm(one, is_log_ready=is_committed and view.is_current)
 
-    def _follow(self, one: PendingRequest, *, is_past: bool) -> None:
+    def _follow(self, one: PendingGate, *, is_past: bool) -> None:
         seen = self._view.observed(one.unit)
-        one.has_job = one.has_job or bool(seen.job)
-        one.has_joined = one.has_joined or seen.active == "activating"
+        if seen.active == "activating":
+            one.note_joined()
         is_done = one.has_joined and seen.is_gone and seen.has_worked
         if is_done or is_past or self.has_other_cause(one.unit, one.asked_at):
-            one.has_job = False  # whatever has ended it was no word of anybody
+            _ignore_job(one)
+        elif seen.job and one.job_state is JobState.UNSEEN:
+            one.advance_job(JobInput.JOB_SEEN)
+
+    def _confirm(self, gate: PendingGate, *, is_log_ready: bool) -> bool:
+        """Read a unit again that seems to have no job; return whether its request can be reverted now.
+
+        A late update may describe the previous start, or may not show the next start yet.
+        """
+        jobs = self._view.jobs
+        if gate.job_state is JobState.QUEUED:
+            gate.advance_job(JobInput.JOB_GONE)
+            jobs.invalidate(gate.unit)
+        elif gate.job_state is JobState.CANCELED and not is_log_ready:
+            gate.advance_job(JobInput.LOG_NOT_READY)
+        elif gate.job_state is JobState.CANCEL_DEFERRED and is_log_ready:
+            gate.advance_job(JobInput.LOG_READY)
+            jobs.invalidate(gate.unit)
+        if jobs.is_stale(gate.unit):
+            return False
+        if gate.job_state is JobState.RECHECKING:
+            gate.advance_job(JobInput.STILL_GONE)
+        return gate.job_state is JobState.CANCELED and is_log_ready
 
     def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
         """Whether a start that was there at ``since``, and ends now, does so by nobody's word.
@@ -157,7 +171,7 @@ class Cancellations:
         is_going = view.is_shutting_down or view.is_leaving or not view.is_current
         return is_ours or is_going or unit not in view.specs
 
-    def take_back(self, one: PendingRequest) -> None:
+    def take_back(self, one: PendingGate) -> None:
         """Take back the wish of a start that was called off before it began, unless others have it too."""
         if self._is_own_request(one.unit, one.revision):
             self._deny(one.unit, lambda _: None)
@@ -184,6 +198,12 @@ class Cancellations:
         denial = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
         self._proposals.put(denial, settled)
         self._view.outbox.enqueue([unit])  # a gate that is open is closed
+
+
+def _ignore_job(gate: PendingGate) -> None:
+    """Make sure that the end of the gate's job does not count as a user's cancellation."""
+    if gate.job_state is not JobState.UNSEEN:
+        gate.advance_job(JobInput.NOTHING_TO_REVERT)
 
 
 @dataclass(slots=True)

@@ -24,10 +24,16 @@ from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.jobs.prefetch import Prefetch
-from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.request_state import (
+    PendingAwait,
+    PendingCommand,
+    PendingGate,
+    PendingRequest,
+    RequestInput,
+    RequestState,
+)
 from synod.engine.jobs.stale_awaits import GATE_USEC, StaleAwaits
 from synod.engine.jobs.waiters import Waiters
-from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
 from synod.model.commands import Desired, NoOp, SetDesired
 from synod.model.recovery import is_held_up
 from synod.model.rows import barred
@@ -89,9 +95,10 @@ class UnloggedStarts:
         start = self._starts.get(one.client)
         if start is None:
             return
+        is_proposed = one.state is RequestState.PROPOSED
         if self._is_stopped_here(start):
             self._decide(start, is_needed=False)
-        elif start.applied != self._view.state.applied and not one.is_saying and self._is_asked_for(one):
+        elif start.applied != self._view.state.applied and not is_proposed and self._is_asked_for(one):
             start.applied = self._view.state.applied
             if any(map(self._is_idle, start.units)):
                 self._decide(start, is_needed=True)
@@ -101,7 +108,7 @@ class UnloggedStarts:
         for start in list(self._starts.values()):
             if start.one.client not in waiting:
                 self._forget(start)
-            elif not start.proposal and not start.one.is_saying:
+            elif not start.proposal and start.one.state is not RequestState.PROPOSED:
                 self._send(start)
 
     def _is_stopped_here(self, start: _Start) -> bool:
@@ -112,7 +119,7 @@ class UnloggedStarts:
 
     def _is_asked_for(self, one: PendingRequest) -> bool:
         """Whether a start is still there: a gate outlives one that is cancelled."""
-        return not isinstance(one.request, GateRequest) or bool(self._view.observed(one.unit).job)
+        return not isinstance(one, PendingGate) or bool(self._view.observed(one.unit).job)
 
     def _send(self, start: _Start) -> None:
         one = start.one
@@ -165,7 +172,7 @@ class GracePeriod:
 
 
 class DesiredStateProposer:
-    """Brings wishes into the log; ``PendingRequest.is_committed`` tells when one is there."""
+    """Brings wishes into the log; a request is COMMITTED when its entries are applied."""
 
     def __init__(
         self,
@@ -188,13 +195,13 @@ class DesiredStateProposer:
 
     def begin(self, one: PendingRequest) -> None:
         """Say the wish of a client now, or put it off."""
-        if isinstance(one.request, AwaitRequest) and self._is_left_out(one.unit):
+        if isinstance(one, PendingAwait) and self._is_left_out(one.unit):
             text = f"{one.unit} is left out: the same start starts a unit that conflicts with it"
             self._waiters.end(one, ExitStatus.FAILURE, text)
-        elif isinstance(one.request, AwaitRequest):
-            one.propose_at = Usec(self._view.now + GATE_USEC)
+        elif isinstance(one, PendingAwait):
+            one.defer(Usec(self._view.now + GATE_USEC))
         elif self._is_log_behind(one):
-            one.propose_at = Usec(self._view.now + NEWS_USEC)
+            one.defer(Usec(self._view.now + NEWS_USEC))
         else:
             self._say(one)
 
@@ -208,82 +215,86 @@ class DesiredStateProposer:
         state = self._view.state
         return Transaction(state.rows, state.edges, state.applied).leaves_out(unit, provider)
 
-    def break_tie(self, one: PendingRequest) -> None:
+    def break_tie(self, one: PendingGate) -> None:
         """Let the log decide between two claims: the later word counts."""
-        one.is_committed = False
+        one.advance(RequestInput.ENTRY_NEEDED)
         self._propose(one, [one.unit], Desired.STARTED)
 
     def reconcile_request(self, one: PendingRequest) -> None:
         """Say the wish of a client that waits, if it has turned out to be needed."""
         self.unlogged_starts.check(one)
-        if one.propose_at != NEVER:
+        if one.state is RequestState.DEFERRED:
             self._say_when_due(one)
 
     def _say_when_due(self, one: PendingRequest) -> None:
         """Say a wish that was put off, if the reason for that is gone or its time is up."""
-        if isinstance(one.request, AwaitRequest):
-            is_due = self._view.is_current and not self._is_idle(one.unit)  # a gate has said it
-        else:
-            is_due = not self._is_log_behind(one)
-        if is_due or one.propose_at <= self._view.now:
-            one.propose_at = NEVER
-            if isinstance(one.request, AwaitRequest) and self._stale_awaits.is_requested(
-                one.unit, one.asked_at
-            ):
-                one.is_committed = True
+        is_over = one.propose_at <= self._view.now
+        if not isinstance(one, PendingAwait):
+            if is_over or not self._is_log_behind(one):
+                self._say(one)
+        elif is_over or (self._view.is_current and not self._is_idle(one.unit)):  # a gate has said it
+            if self._stale_awaits.is_requested(one.unit, one.asked_at):
+                one.advance(RequestInput.NO_ENTRY_NEEDED)
             else:
                 self._say(one)
 
     def _is_log_behind(self, one: PendingRequest) -> bool:
         """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
-        spec = self._view.spec(one.unit) if not isinstance(one.request, StopUnits) else None
+        is_stop = isinstance(one, PendingCommand) and one.desired is Desired.STOPPED
+        spec = None if is_stop else self._view.spec(one.unit)
         rows = map(self._view.row, spec.requisite if spec is not None else ())
         unlogged_starts = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
         return any(self._readiness.is_up(row.unit) for row in unlogged_starts)
 
     def _say(self, one: PendingRequest) -> None:
-        request = one.request
-        if isinstance(request, StopUnits):
-            return self._propose(one, [request.unit], Desired.STOPPED)
-        spec = self._view.spec(request.unit)
-        if isinstance(request, GateRequest) and spec is not None and not spec.is_exclusive:
-            here = self._view.state.nodes.get(self._view.me)
-            reason = barred(spec, here) if here is not None else ""
-            if self._view.row(request.unit).lacks:
-                reason = f"it needs {lack(self._view.row(request.unit), self._view.state.tickets)}"
-            if reason:
-                return self._waiters.end(
-                    one, ExitStatus.FAILURE, f"{request.unit} may not run here: {reason}"
-                )
-            one.overrules = self._view.row(request.unit).revision
-            if self._start_check.has_conflict(request.unit):  # to stop that takes a word in the log
-                return self._propose(one, [request.unit], Desired.STARTED)
-            providers = tuple(name for name in spec.pulled_in if not self._leaves_out(one.unit, name))
-            return self._say_if_needed(one, providers, self._lacking(spec))
-        known = self._view.row(request.unit).spec  # a node without its agent may lack its instance too
-        is_for_all = isinstance(request, StartUnits) and known is not None and not known.is_exclusive
-        # What a new agent has replayed so far may be of long ago.
-        if is_for_all or not self._view.is_registered:
-            return self._propose(one, [request.unit], Desired.STARTED)
-        return self._say_if_needed(one, (request.unit,))
+        spec, known = self._view.spec(one.unit), self._view.row(one.unit).spec
+        # A node whose agent is down may lack its instance too.
+        is_for_all = known is not None and not known.is_exclusive
+        if isinstance(one, PendingCommand) and (one.desired is Desired.STOPPED or is_for_all):
+            self._propose(one, [one.unit], one.desired)
+        elif isinstance(one, PendingGate) and spec is not None and not spec.is_exclusive:
+            self._request_instance(one, spec)
+        elif not self._view.is_registered:  # the state that a new agent has replayed so far may be old
+            self._propose(one, [one.unit], Desired.STARTED)
+        else:
+            self._say_if_needed(one, (one.unit,))
+
+    def _request_instance(self, gate: PendingGate, spec: UnitSpec) -> None:
+        """Request this node's instance of a per-node unit. Usually only its providers need entries."""
+        unit, row, state = gate.unit, self._view.row(gate.unit), self._view.state
+        here = state.nodes.get(self._view.me)
+        reason = barred(spec, here) if here is not None else ""
+        if row.lacks:
+            reason = f"it needs {lack(row, state.tickets)}"
+        if reason:
+            return self._waiters.end(gate, ExitStatus.FAILURE, f"{unit} may not run here: {reason}")
+        gate.overrule(row.revision)
+        if self._start_check.has_conflict(unit):  # only a log entry stops the conflicting unit
+            return self._propose(gate, [unit], Desired.STARTED)
+        providers = tuple(name for name in spec.pulled_in if not self._leaves_out(unit, name))
+        return self._say_if_needed(gate, providers, self._lacking(spec))
 
     def _say_if_needed(
         self, one: PendingRequest, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
     ) -> None:
         idle = dict.fromkeys((*lacking, *filter(self._is_idle, units)))
-        one.said |= idle
+        one.note_proposed(idle)
         self.unlogged_starts.enter(one, [name for name in units if name not in one.said])
-        if idle or not isinstance(one.request, StartUnits):  # synodctl has the log's word, or none
+        if idle:
             self._propose(one, list(idle), Desired.STARTED)
+        elif isinstance(one, PendingCommand):  # synodctl reports success only if the log has confirmed it
+            one.advance(RequestInput.CONFIRM)
+        else:
+            one.advance(RequestInput.NO_ENTRY_NEEDED)
 
     def _caught_up(self, one: PendingRequest, is_needed: bool) -> None:
         if one.client not in self._waiters.waiting:
             return
         if is_needed:
-            one.is_committed = False
+            one.advance(RequestInput.ENTRY_NEEDED)
             self.begin(one)
-        elif not one.is_saying:
-            self._note_said(one)
+        elif one.state is RequestState.CONFIRMING:
+            self._note_said(one, RequestInput.NO_ENTRY_NEEDED)
 
     def _is_idle(self, unit: UnitName) -> bool:
         """Whether saying "start" would change anything."""
@@ -320,10 +331,8 @@ class DesiredStateProposer:
         ]  # fmt: skip
 
     def _propose(self, one: PendingRequest, units: list[UnitName], desired: Desired) -> None:
-        if not units:
-            self._note_said(one)
-            return
-        left, one.is_saying = dict.fromkeys(units), True
+        one.advance(RequestInput.PROPOSE)
+        left = dict.fromkeys(units)
         for unit in units:
 
             def settled(change: Change | None, unit: UnitName = unit) -> None:
@@ -333,11 +342,12 @@ class DesiredStateProposer:
                 if change.refusal:
                     self._waiters.end(one, ExitStatus.FAILURE, change.refusal)
                     return
-                if isinstance(one.request, GateRequest) and not left:
+                if isinstance(one, PendingGate) and not left:
                     self._stale_awaits.proposed_state(one.unit, one.asked_at)
-                one.revision = self._view.row(one.unit).revision if unit == one.unit else one.revision
+                if unit == one.unit:
+                    one.note_revision(self._view.row(unit).revision)
                 if not left:
-                    self._note_said(one)
+                    self._note_said(one, RequestInput.ENTRIES_APPLIED)
 
             if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
                 set_desired = self._prefetch.start_command(unit)
@@ -345,10 +355,10 @@ class DesiredStateProposer:
                 set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)
             self._proposals.put(set_desired, settled, timeout_usec=Usec(one.deadline - self._view.now))
 
-    def _note_said(self, one: PendingRequest) -> None:
+    def _note_said(self, one: PendingRequest, cause: RequestInput) -> None:
         """Note that the log has all of a wish; synodctl without --wait waits for no more."""
-        one.is_committed, one.is_saying = True, False
-        if isinstance(one.request, StartUnits | StopUnits) and not one.request.is_waiting:
+        one.advance(cause)
+        if isinstance(one, PendingCommand) and not one.is_waiting:
             self._waiters.end(one, ExitStatus.SUCCESS, "")
 
 

@@ -1,65 +1,258 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One local client that waits for a start or a stop: what it asked, and what it was told so far."""
+"""The record of a local start or stop request that has no reply yet, and its two state machines.
 
-from dataclasses import dataclass, field
+``RequestState`` follows the request into the log. ``JobState`` follows the start job that a gate belongs to.
+docs/state-machines.md explains the states. Only the methods of a record write its fields. All times are
+monotonic, in microseconds; NEVER means that a time is not set.
+"""
+
+from collections.abc import Iterable
+from enum import Enum, auto
+from typing import Final
 
 from synod.base.ids import UnitName
-from synod.base.usec import NEVER, Usec
-from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
+from synod.base.transitions import Transitions
+from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
+from synod.model.commands import Desired
+
+STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
+"""The delay before a client's first status text, and the minimum time between two texts.
+
+Each text costs PID 1 a message, and most starts finish sooner.
+"""
 
 
-@dataclass(slots=True)
+class RequestState(Enum):
+    """How far a request is on its way into the log."""
+
+    NEW = auto()
+    RESUMING = auto()
+    DEFERRED = auto()
+    PROPOSED = auto()
+    CONFIRMING = auto()
+    COMMITTED = auto()
+
+
+class RequestInput(Enum):
+    """The causes of a change of ``RequestState``."""
+
+    SAVED_GATES_PENDING = auto()
+    SAVED_GATES_RESOLVED = auto()
+    DEFER = auto()
+    PROPOSE = auto()
+    CONFIRM = auto()
+    NO_ENTRY_NEEDED = auto()
+    ENTRY_NEEDED = auto()
+    ENTRIES_APPLIED = auto()
+
+
+REQUEST_TRANSITIONS: Final = Transitions[RequestState, RequestInput](
+    {
+        RequestState.NEW: {
+            RequestInput.SAVED_GATES_PENDING: RequestState.RESUMING,
+            RequestInput.DEFER: RequestState.DEFERRED,
+            RequestInput.PROPOSE: RequestState.PROPOSED,
+            RequestInput.CONFIRM: RequestState.CONFIRMING,
+            RequestInput.NO_ENTRY_NEEDED: RequestState.COMMITTED,
+        },
+        RequestState.RESUMING: {RequestInput.SAVED_GATES_RESOLVED: RequestState.NEW},
+        RequestState.DEFERRED: {
+            RequestInput.PROPOSE: RequestState.PROPOSED,
+            RequestInput.CONFIRM: RequestState.CONFIRMING,
+            RequestInput.NO_ENTRY_NEEDED: RequestState.COMMITTED,
+        },
+        RequestState.PROPOSED: {RequestInput.ENTRIES_APPLIED: RequestState.COMMITTED},
+        RequestState.CONFIRMING: {
+            RequestInput.NO_ENTRY_NEEDED: RequestState.COMMITTED,
+            RequestInput.ENTRY_NEEDED: RequestState.NEW,
+        },
+        RequestState.COMMITTED: {RequestInput.ENTRY_NEEDED: RequestState.NEW},
+    }
+)
+
+
+class JobState(Enum):
+    """Whether the start job of a gate still exists, as far as this agent knows."""
+
+    UNSEEN = auto()
+    QUEUED = auto()
+    RECHECKING = auto()
+    CANCELED = auto()
+    CANCEL_DEFERRED = auto()
+
+
+class JobInput(Enum):
+    """The causes of a change of ``JobState``."""
+
+    JOB_SEEN = auto()
+    JOB_GONE = auto()
+    STILL_GONE = auto()
+    UNIT_BUSY = auto()
+    NOTHING_TO_REVERT = auto()
+    LOG_NOT_READY = auto()
+    LOG_READY = auto()
+
+
+JOB_TRANSITIONS: Final = Transitions[JobState, JobInput](
+    {
+        JobState.UNSEEN: {JobInput.JOB_SEEN: JobState.QUEUED},
+        JobState.QUEUED: {
+            JobInput.JOB_GONE: JobState.RECHECKING,
+            JobInput.NOTHING_TO_REVERT: JobState.UNSEEN,
+        },
+        JobState.RECHECKING: {
+            JobInput.STILL_GONE: JobState.CANCELED,
+            JobInput.UNIT_BUSY: JobState.QUEUED,
+            JobInput.NOTHING_TO_REVERT: JobState.UNSEEN,
+        },
+        JobState.CANCELED: {
+            JobInput.LOG_NOT_READY: JobState.CANCEL_DEFERRED,
+            JobInput.UNIT_BUSY: JobState.QUEUED,
+            JobInput.NOTHING_TO_REVERT: JobState.UNSEEN,
+        },
+        JobState.CANCEL_DEFERRED: {
+            JobInput.LOG_READY: JobState.CANCELED,
+            JobInput.UNIT_BUSY: JobState.QUEUED,
+            JobInput.NOTHING_TO_REVERT: JobState.UNSEEN,
+        },
+    }
+)
+
+
 class PendingRequest:
-    """A gate, an await, or synodctl with --wait."""
+    """The fields that gates, awaits and synodctl commands have in common."""
 
-    client: int
-    request: GateRequest | AwaitRequest | StartUnits | StopUnits
-    asked_at: Usec
-    deadline: Usec
-    is_early: bool = False
-    """Whether it has asked before this agent knew what the one before it had been asked."""
-    is_committed: bool = False
-    """Whether the wish is in the log: before that, an old failure is no verdict."""
-    is_saying: bool = False
-    """Whether a wish of its own is on its way into the log."""
-    said: dict[UnitName, None] = field(default_factory=dict)
-    """What it has wished for, and does not look at again: two wishes may undo each other."""
-    is_optional: bool = False
-    """Whether a start of the cluster's own has brought an await along that it can do without (Wants=)."""
-    shown: str = ""
-    """What it waits for."""
-    told: str = ""
-    """What it was told last of that."""
-    tell_at: Usec = NEVER
-    """When it may be told something else."""
-    propose_at: Usec = NEVER
-    """When its wish is said at the latest; never, if it was said or nobody needs it."""
-    news_until: Usec = NEVER
-    """Until when other nodes may report what this one has just told them of."""
-    ended_at: Usec = NEVER
-    """Since when all instances that it waits for are said to be down."""
-    stalled_at: Usec = NEVER
-    """The same of a provider, however far down."""
-    revision: int = 0
-    """The entry of its own wish, if it needed one."""
-    overrules: int = 0
-    """The entry of the last word before somebody's start of one instance, which needs no entry itself."""
-    is_judged: bool = False
-    """Whether there was a verdict, so that the next one can wait."""
-    is_resting: bool = False
-    """Whether nothing but news of its own unit, or the next verdict, can end its wait."""
-    has_job: bool = False
-    """Whether PID 1 has shown the start that a gate belongs to."""
-    is_left: bool = False
-    """Whether that start ends, or has ended, by nobody's word, which the next agent could not tell."""
+    def __init__(
+        self, client: int, unit: UnitName, asked_at: Usec, deadline: Usec, news_until: Usec
+    ) -> None:
+        self.client: Final = client
+        self.unit: Final = unit
+        self.asked_at: Final = asked_at
+        self.deadline = deadline
+        self.news_until: Final = news_until
+        """Until this time, reports of other nodes about the unit may still be missing from the log."""
+        self.state = RequestState.NEW
+        self.propose_at = NEVER
+        """The end of the delay in state DEFERRED; NEVER in all other states."""
+        self.said: Final[dict[UnitName, None]] = {}
+        """Units whose start was proposed. They are not checked again: two requests may undo each other."""
+        self.revision = 0
+        """The log index of the request's own entry for its unit; 0 if it has none."""
+        self.overrules = 0
+        """The unit's revision when the start of one instance was requested, which needs no entry itself."""
+        self.shown = ""
+        """The current status text."""
+        self.told = ""
+        """The last status text that the client has received."""
+        self.tell_at = Usec(asked_at + STATUS_USEC)
+        """The earliest time for the next status text."""
+        self.is_judged = False
+        """Whether the start check has run once. Later checks are rate-limited."""
+        self.is_resting = False
+        """Whether only a change of the unit or the next periodic start check can end the wait."""
+        self._ended_at = NEVER
+        self._stalled_at = NEVER
+
+    def advance(self, cause: RequestInput) -> None:
+        """Change the state. Raises AssertionError if the table has no such transition."""
+        self.state = REQUEST_TRANSITIONS.next(self.state, cause)
+        self.propose_at = NEVER
+
+    def defer(self, until: Usec) -> None:
+        """Delay the proposal until the given time at the latest."""
+        self.advance(RequestInput.DEFER)
+        self.propose_at = until
+
+    def note_proposed(self, units: Iterable[UnitName]) -> None:
+        """Record that the start of these units is proposed for this request."""
+        self.said.update(dict.fromkeys(units))
+
+    def note_revision(self, revision: int) -> None:
+        """Record the unit's revision after the request's own entry was applied."""
+        self.revision = revision
+
+    def overrule(self, revision: int) -> None:
+        """Record that this start is newer than the unit's desired state of the given revision."""
+        self.overrules = revision
+
+    def update_status(self, text: str, now: Usec) -> bool:
+        """Store the status text, and return whether the caller must send it to the client now."""
+        self.shown = text
+        if self.told == text or now < self.tell_at:
+            return False
+        self.told, self.tell_at = text, Usec(now + STATUS_USEC)
+        return True
+
+    def note_checked(self) -> None:
+        """Record that the start check has run."""
+        self.is_judged = True
+
+    def rest(self) -> None:
+        """Skip this request until its unit changes or the next periodic start check runs."""
+        self.is_resting = True
+
+    def wake(self) -> None:
+        """Stop skipping this request."""
+        self.is_resting = False
+
+    def time_ended(self, now: Usec, *, have_ended: bool) -> int:
+        """Record whether all missing instances have ended; return for how many microseconds, else 0."""
+        self._ended_at = (self._ended_at or now) if have_ended else NEVER
+        return now - self._ended_at if have_ended else 0
+
+    def time_stalled(self, now: Usec, *, is_stalled: bool) -> int:
+        """Record whether a provider has ended on all nodes; return for how many microseconds, else 0."""
+        self._stalled_at = (self._stalled_at or now) if is_stalled else NEVER
+        return now - self._stalled_at if is_stalled else 0
+
+
+class PendingGate(PendingRequest):
+    """A request of synod-gate@: a start job of the unit waits on this node."""
+
+    job_state: JobState = JobState.UNSEEN
     has_joined: bool = False
-    """Whether a start of its unit was past the gate already: with that one it ends, well or not."""
-    is_read: bool = False
-    """Whether PID 1 has been asked if that start is really gone."""
-    is_off: bool = False
-    """Whether it is, and by somebody's word."""
+    """Whether an earlier start had passed the gate already. This job ends when that start ends."""
+    is_left: bool = False
+    """Whether the job ends, or has ended, without a user's stop. The next agent could not find out."""
 
-    @property
-    def unit(self) -> UnitName:
-        """Return the unit that is waited for."""
-        return self.request.unit
+    def advance_job(self, cause: JobInput) -> None:
+        """Change the job's state. Raises AssertionError if the table has no such transition."""
+        self.job_state = JOB_TRANSITIONS.next(self.job_state, cause)
+
+    def resume(self, revision: int, deadline: Usec) -> None:
+        """Continue the request that this gate made to the previous agent, which is in the log already."""
+        self.advance(RequestInput.NO_ENTRY_NEEDED)
+        if self.job_state is JobState.UNSEEN:
+            self.advance_job(JobInput.JOB_SEEN)
+        self.revision, self.deadline = revision, deadline
+
+    def note_joined(self) -> None:
+        """Record that the unit is activating while this gate still waits."""
+        self.has_joined = True
+
+    def note_cause(self, *, has_job: bool, has_other_cause: bool) -> None:
+        """Record whether the job would end without a user's stop. That stays true once the job is gone."""
+        self.is_left = has_other_cause or (self.is_left and not has_job)
+
+
+class PendingAwait(PendingRequest):
+    """A request of synod-await@: a unit on this node waits for the provider ``unit``."""
+
+    is_optional: bool = False
+    """Whether the cluster's own start pulled in this await and can do without the provider (Wants=)."""
+
+    def make_optional(self) -> None:
+        """Let the await fail as soon as its provider is not being started."""
+        self.is_optional = True
+
+
+class PendingCommand(PendingRequest):
+    """``synodctl start`` or ``stop``. Without --wait (``is_waiting``) it ends in state COMMITTED."""
+
+    def __init__(
+        self, client: int, unit: UnitName, asked_at: Usec, deadline: Usec, news_until: Usec,
+        *, desired: Desired, is_waiting: bool,
+    ) -> None:  # fmt: skip
+        super().__init__(client, unit, asked_at, deadline, news_until)
+        self.desired: Final = desired
+        self.is_waiting: Final = is_waiting

@@ -15,8 +15,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.jobs.cancel import Cancellations
-from synod.engine.jobs.request_state import PendingRequest
-from synod.engine.protocol.requests import GateRequest
+from synod.engine.jobs.request_state import PendingGate
 from synod.engine.units.exclusive import ExclusiveController
 from synod.model.commands import Desired
 from synod.model.transaction import is_stopped_since
@@ -87,9 +86,9 @@ class Restarts:
         required = spec.requires if spec is not None and spec.is_exclusive else ()
         return any(self._view.row(name).is_done for name in required)
 
-    def has_asked(self, one: PendingRequest) -> None:
+    def has_asked(self, one: PendingGate) -> None:
         """Note that the log has what a client had to say."""
-        if one.unit in self._unprepared and isinstance(one.request, GateRequest):
+        if one.unit in self._unprepared:
             del self._unprepared[one.unit]
             self._view.outbox.enqueue([one.unit])
 

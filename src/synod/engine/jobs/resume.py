@@ -10,9 +10,8 @@ from synod.base.ids import UnitName
 from synod.engine.context.saved_state import NO_GATE, SavedStates
 from synod.engine.context.view import NodeView
 from synod.engine.jobs.cancel import Cancellations
-from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.request_state import PendingGate, RequestState
 from synod.engine.jobs.stale_awaits import StaleAwaits
-from synod.engine.protocol.requests import GateRequest
 from synod.engine.units.exclusive import ExclusiveController
 from synod.model.saved_state import SavedGate
 
@@ -43,13 +42,13 @@ class Resumption:
         """Whether it is too early to tell a question that is asked again from a new one."""
         return bool(self._found)
 
-    def note(self, one: PendingRequest) -> None:
+    def note(self, one: PendingGate) -> None:
         """Bring the memo of a gate that waits up to date."""
-        if not isinstance(one.request, GateRequest) or not self._view.is_current:
+        if not self._view.is_current:
             return
-        has_ended = one.is_left and not self._view.observed(one.unit).job
-        one.is_left = has_ended or self._cancellations.has_other_cause(one.unit, one.asked_at)
-        if one.is_committed:  # without an entry there is nothing to take back
+        has_other_cause = self._cancellations.has_other_cause(one.unit, one.asked_at)
+        one.note_cause(has_job=bool(self._view.observed(one.unit).job), has_other_cause=has_other_cause)
+        if one.state is RequestState.COMMITTED:  # without an entry there is nothing to take back
             index = 0 if one.is_left else one.revision
             gate = SavedGate(is_committed=True, request_index=index, deadline=one.deadline)
         elif one.is_left:
@@ -58,21 +57,18 @@ class Resumption:
             gate = SavedGate(request_index=self._view.row(one.unit).revision + 1, deadline=one.deadline)
         self._saved.save(one.unit, gate)
 
-    def forget(self, one: PendingRequest) -> None:
+    def forget(self, one: PendingGate) -> None:
         """Note that a client waits no more; if it has run out of time, its wish stays."""
-        if not isinstance(one.request, GateRequest):
-            return
         self._saved.save(one.unit, NO_GATE)
         if one.unit in self._found:
             self._found.remove(one.unit)
             self._let_go(one.unit)
 
-    def resume(self, one: PendingRequest) -> bool:
+    def resume(self, one: PendingGate) -> bool:
         """Give a gate that asks again its wish and the time that it has left; return whether it is one."""
-        if not isinstance(one.request, GateRequest) or one.unit not in self._said:
+        if one.unit not in self._said:
             return False
-        one.is_committed, one.has_job, one.revision = True, True, self._said.pop(one.unit)
-        one.deadline = self._saved.gate(one.unit).deadline
+        one.resume(self._said.pop(one.unit), self._saved.gate(one.unit).deadline)
         self._let_go(one.unit)
         return True
 

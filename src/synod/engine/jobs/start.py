@@ -5,7 +5,7 @@ A gate's or an await's call is a wish to start (safety rule 6.1); its answer is 
 While it waits, the client is told what for.
 """
 
-from typing import Final
+from typing import Final, assert_never
 
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
@@ -21,17 +21,25 @@ from synod.engine.dependencies.start_check import CheckResult, Outlook, StartChe
 from synod.engine.jobs.cancel import NO_START, Cancellations, LingeringGates
 from synod.engine.jobs.desired_state import BootRequests, DesiredStateProposer, GracePeriod
 from synod.engine.jobs.prefetch import Prefetch
-from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.request_state import (
+    STATUS_USEC,
+    PendingAwait,
+    PendingCommand,
+    PendingGate,
+    PendingRequest,
+    RequestInput,
+    RequestState,
+)
 from synod.engine.jobs.restart import Restarts
 from synod.engine.jobs.resume import Resumption
 from synod.engine.jobs.stale_awaits import StaleAwaits
 from synod.engine.jobs.wait import StartWait, StopWait
-from synod.engine.jobs.waiters import STATUS_USEC, Waiters
+from synod.engine.jobs.waiters import Waiters
 from synod.engine.protocol.effects import Extend
 from synod.engine.protocol.requests import AwaitRequest, GateRequest, StartUnits, StopUnits
 from synod.engine.units.exclusive import ExclusiveController
 from synod.engine.units.per_node import PerNodeController
-from synod.model.commands import StopReason
+from synod.model.commands import Desired, StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
 
@@ -98,21 +106,42 @@ class StartRequests:
 
     def ask(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
         """Take a request that may have to wait."""
-        is_claim = is_contested(self._view, request.unit) and self._view.jobs.is_being_started(request.unit)
-        if self._view.is_booting and isinstance(request, GateRequest | AwaitRequest) and not is_claim:
-            return self._ask_at_boot(client, request)
-        spec = self._view.spec(request.unit)
-        if isinstance(request, GateRequest) and self._is_obsolete(request):
-            return self._dismiss(client, request)
+        unit, now, spec = request.unit, self._view.now, self._view.spec(request.unit)
         timeout_usec = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
-        one = PendingRequest(client, request, self._view.now, Usec(self._view.now + timeout_usec))
-        is_stop = isinstance(request, StopUnits)
-        one.news_until = (self._stop_wait.news_until if is_stop else self.grace.until)(request.unit)
+        deadline = Usec(now + timeout_usec)
+        match request:
+            case GateRequest() | AwaitRequest() if self._view.is_booting and not self._is_claim(unit):
+                self._ask_at_boot(client, request)
+            case GateRequest() if self._is_obsolete(request):
+                self._dismiss(client, request)
+            case GateRequest():
+                self._enter_helper(PendingGate(client, unit, now, deadline, self.grace.until(unit)))
+            case AwaitRequest():
+                self._enter_helper(PendingAwait(client, unit, now, deadline, self.grace.until(unit)))
+            case StartUnits() | StopUnits():
+                is_stop = isinstance(request, StopUnits)
+                news_until = self._stop_wait.news_until(unit) if is_stop else self.grace.until(unit)
+                command = PendingCommand(
+                    client, unit, now, deadline, news_until,
+                    desired=Desired.STOPPED if is_stop else Desired.STARTED, is_waiting=request.is_waiting,
+                )  # fmt: skip
+                self.waiters.enter(command)
+                self._proposer.begin(command)
+            case _:
+                assert_never(request)
+
+    def _is_claim(self, unit: UnitName) -> bool:
+        """Whether this agent is starting a per-node unit that conflicts with another unit."""
+        return is_contested(self._view, unit) and self._view.jobs.is_being_started(unit)
+
+    def _enter_helper(self, one: PendingGate | PendingAwait) -> None:
+        """Accept the request of a helper unit, and extend the start timeout of that unit."""
         self.waiters.enter(one)
-        if not isinstance(request, StartUnits | StopUnits):
-            self._view.outbox.put(Extend(client=client, span=Usec(timeout_usec + ANSWER_USEC)))
-        one.is_early = isinstance(request, GateRequest | AwaitRequest) and self._resumption.is_pending
-        if not one.is_early:
+        span = Usec(one.deadline - one.asked_at + ANSWER_USEC)
+        self._view.outbox.put(Extend(client=one.client, span=span))
+        if self._resumption.is_pending:
+            one.advance(RequestInput.SAVED_GATES_PENDING)
+        else:
             self._begin(one)
 
     def note_changed(self, units: dict[UnitName, None]) -> None:
@@ -125,16 +154,26 @@ class StartRequests:
         return self.waiters.gone(client)
 
     def _begin(self, one: PendingRequest) -> None:
-        request, one.is_early = one.request, False
-        if self._resumption.resume(one):
-            pass
-        elif isinstance(request, GateRequest) and self.restarts.is_at_gate(request.unit):
-            one.is_committed = True
-        elif self._is_of_own_start(request):
-            one.is_committed, one.is_optional = True, self._is_optional(request)
-            one.overrules = self._view.row(one.unit).revision if is_contested(self._view, one.unit) else 0
-        else:
-            self._proposer.begin(one)
+        """Decide whether a request in state NEW comes from a user, and may therefore need a log entry."""
+        match one:
+            case PendingGate() if self._resumption.resume(one):
+                pass
+            case PendingGate() if self.restarts.is_at_gate(one.unit):
+                one.advance(RequestInput.NO_ENTRY_NEEDED)
+            case PendingGate() if self._is_own_gate(one.unit):
+                self._join_own_start(one)
+            case PendingAwait() if self._is_own_await(one.unit):
+                self._join_own_start(one)
+                if self._is_optional(one.unit):
+                    one.make_optional()
+            case _:
+                self._proposer.begin(one)
+
+    def _join_own_start(self, one: PendingRequest) -> None:
+        """Propose nothing for a start that this agent made: a user may just have stopped its provider."""
+        one.advance(RequestInput.NO_ENTRY_NEEDED)
+        if is_contested(self._view, one.unit):
+            one.overrule(self._view.row(one.unit).revision)
 
     def _is_obsolete(self, request: GateRequest) -> bool:
         """Whether a gate has been left behind: its unit is not to start any more, or only later.
@@ -157,29 +196,22 @@ class StartRequests:
             self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
         self._lingering_gates.keep(client, request.unit, text)
 
-    def _is_of_own_start(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
-        """Whether a start of the keeper's own brought the question about, which is nobody's wish.
+    def _is_own_gate(self, unit: UnitName) -> bool:
+        """Whether a start job of this agent has pulled in the unit's gate."""
+        is_pulling = self.restarts.pulls(unit) and self._view.row(unit).is_wanted
+        return self._view.jobs.is_being_started(unit) and not is_pulling
 
-        What the start waits for may just have been stopped by somebody.
-        """
-        if isinstance(request, GateRequest):
-            is_pulling = self.restarts.pulls(request.unit) and self._view.row(request.unit).is_wanted
-            return self._view.jobs.is_being_started(request.unit) and not is_pulling
-        if not isinstance(request, AwaitRequest):
-            return False
-        users = self._view.state.edges.named_by.get(request.unit, {})
-        pulling = (mirror_of(request.unit), bound_of(request.unit), *users)
-        return self.stale_awaits.take(request.unit) or any(
-            map(self._view.jobs.is_started_automatically, pulling)
-        )
+    def _is_own_await(self, provider: UnitName) -> bool:
+        """Whether a start job of this agent has pulled in the provider's await."""
+        users = self._view.state.edges.named_by.get(provider, {})
+        pulling = (mirror_of(provider), bound_of(provider), *users)
+        is_stale = self.stale_awaits.take(provider)
+        return is_stale or any(map(self._view.jobs.is_started_automatically, pulling))
 
-    def _is_optional(self, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> bool:
-        """Whether nothing that is about to start here needs the provider that an await asks for."""
-        users = self._view.state.edges.needed_by.get(request.unit, {})
-        is_needed = any(
-            self._view.jobs.is_being_started(name) or self._view.observed(name).job for name in users
-        )
-        return isinstance(request, AwaitRequest) and not is_needed
+    def _is_optional(self, provider: UnitName) -> bool:
+        """Whether no unit that is about to start on this node needs the provider."""
+        view, users = self._view, self._view.state.edges.needed_by.get(provider, {})
+        return not any(view.jobs.is_being_started(name) or view.observed(name).job for name in users)
 
     def _ask_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
@@ -203,87 +235,104 @@ class StartRequests:
             self._judge_at = Usec(self._view.now + max(JUDGE_USEC, VERDICT_USEC * len(self.waiters.waiting)))
         is_calm = not is_due and self._view.is_current
         for one in list(self.waiters.waiting.values()):
-            if is_calm and one.is_resting and one.request.unit not in touched:
-                continue
-            one.is_resting = False
-            if one.is_early and not self._resumption.is_pending:
-                self._begin(one)
-            self._proposer.reconcile_request(one)
-            if one.client not in self.waiters.waiting:
-                continue
-            if self.cancellations.is_canceled(one):
-                self._call_off(one)
-            elif one.is_committed and self._view.is_current:
-                self.restarts.has_asked(one)
-                self._look_at(one, is_due=is_due or not one.is_judged)
-            else:
-                self.waiters.show(one, "waiting for the cluster's log to accept the wish")
-            if one.client in self.waiters.waiting and not one.is_early:
-                self._resumption.note(one)
+            if not (is_calm and one.is_resting and one.unit not in touched):
+                self._reconcile_request(one, is_due=is_due or not one.is_judged)
         self.cancellations.reconcile(self.waiters.waiting)
         self._proposer.unlogged_starts.reconcile(self.waiters.waiting)
 
-    def _call_off(self, one: PendingRequest) -> None:
+    def _reconcile_request(self, one: PendingRequest, *, is_due: bool) -> None:
+        one.wake()
+        if one.state is RequestState.RESUMING and not self._resumption.is_pending:
+            one.advance(RequestInput.SAVED_GATES_RESOLVED)
+            self._begin(one)
+        self._proposer.reconcile_request(one)
+        if one.client not in self.waiters.waiting:
+            return
+        if isinstance(one, PendingGate) and self.cancellations.is_canceled(one):
+            self._call_off(one)
+        elif one.state is not RequestState.COMMITTED or not self._view.is_current:
+            self.waiters.show(one, "waiting for the cluster's log to accept the wish")
+        elif isinstance(one, PendingGate):
+            self._check_gate(one, is_due=is_due)
+        elif isinstance(one, PendingAwait):
+            self._check_await(one, is_due=is_due)
+        elif isinstance(one, PendingCommand):
+            self._check_command(one, is_due=is_due)
+        is_saved = one.client in self.waiters.waiting and one.state is not RequestState.RESUMING
+        if is_saved and isinstance(one, PendingGate):
+            self._resumption.note(one)
+
+    def _call_off(self, one: PendingGate) -> None:
         if not self.waiters.has_lost_an_await(one):  # which is nobody's word
             self.cancellations.take_back(one)
         self.waiters.gone(one.client)
         self._lingering_gates.keep(one.client, one.unit, "its start was called off")
 
-    def _look_at(self, one: PendingRequest, *, is_due: bool) -> None:
-        match one.request:
-            case StopUnits():
-                self._stop_wait.reconcile_request(one)
-            case GateRequest() if self.cancellations.is_unsure(one):
+    def _check_gate(self, gate: PendingGate, *, is_due: bool) -> None:
+        unit = gate.unit
+        self.restarts.has_asked(gate)
+        if self.cancellations.is_unsure(gate):
+            return
+        if self._exclusive.is_open(unit):
+            self._exclusive.passed(unit)
+            self.cancellations.passed(gate)
+            self.waiters.end(gate, ExitStatus.SUCCESS, "")
+        elif is_tied(self._view, unit):
+            self._proposer.break_tie(gate)
+        elif is_due or self._readiness.is_up(unit):
+            blocker = self._start_check.blocker(unit) if self._readiness.exported(unit) else None
+            result = blocker or self._start_check.evaluate(unit, overruled=gate.overrules)
+            gate.note_checked()
+            if self._end_if_finished(gate) or self._fail_if_unsatisfiable(gate, result):
                 return
-            case GateRequest() if self._exclusive.is_open(one.unit):
-                self._exclusive.passed(one.unit)
-                self.cancellations.passed(one)
-                self.waiters.end(one, ExitStatus.SUCCESS, "")
-                return
-            case GateRequest() if is_tied(self._view, one.unit):
-                self._proposer.break_tie(one)
-            case AwaitRequest() if self._mirrors.has_file(one.unit) and self._readiness.is_confirmed(
-                one.unit
-            ):
-                self.waiters.end(one, ExitStatus.SUCCESS, "")
-                return
-            case AwaitRequest() if self._view.row(one.unit).is_done and not self._start_check.may_come_up(
-                one.unit
-            ):
-                self.waiters.end(one, ExitStatus.SUCCESS, "")
-                return
-            case _ if is_due or self._readiness.is_up(one.unit):
-                one.is_judged = True
-                is_again = isinstance(one.request, GateRequest) and self._readiness.exported(one.unit)
-                result = self._start_check.blocker(one.unit) if is_again else None
-                self._pronounce(one, result or self._start_check.evaluate(one.unit, overruled=one.overrules))
-            case AwaitRequest():
-                one.is_resting = True
+            if result.outlook is Outlook.WAITING:
+                self.waiters.show(gate, result.text)
+            else:
+                self._turn_away(gate, result.text)
 
-    def _pronounce(self, one: PendingRequest, result: CheckResult) -> None:
+    def _check_await(self, one: PendingAwait, *, is_due: bool) -> None:
+        unit = one.unit
+        is_ready = self._mirrors.has_file(unit) and self._readiness.is_confirmed(unit)
+        if is_ready or (self._view.row(unit).is_done and not self._start_check.may_come_up(unit)):
+            self.waiters.end(one, ExitStatus.SUCCESS, "")
+        elif is_due or self._readiness.is_up(unit):
+            result = self._start_check.evaluate(unit, overruled=one.overrules)
+            one.note_checked()
+            if not self._fail_if_unsatisfiable(one, result) and result.outlook is Outlook.WAITING:
+                self._wait_on(one, result.text)
+        else:
+            one.rest()
+
+    def _check_command(self, command: PendingCommand, *, is_due: bool) -> None:
+        if command.desired is Desired.STOPPED:
+            self._stop_wait.reconcile_request(command)
+        elif is_due or self._readiness.is_up(command.unit):
+            result = self._start_check.evaluate(command.unit)
+            command.note_checked()
+            if not (self._end_if_finished(command) or self._fail_if_unsatisfiable(command, result)):
+                self._start_wait.reconcile_request(command, result)
+
+    def _end_if_finished(self, one: PendingGate | PendingCommand) -> bool:
+        """Reply with success, as systemd does, if the unit has finished or was skipped; return whether."""
         row = self._view.row(one.unit)
-        end = row.failure if row.failure is not None and row.failure.ending is StopReason.FINISHED else None
-        is_lost = self._start_wait.is_stalled(one, result) or result.outlook is Outlook.UNSATISFIABLE
-        if (
-            end is not None
-            and (row.has_been_up or end.was_skipped)
-            and not isinstance(one.request, AwaitRequest)
-        ):
-            # As on one node, where the start of what has done its work is no failure, nor what is skipped.
-            what = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
-            self.waiters.end_away(one, f"{one.unit} {what} on {end.node}")
-        elif is_lost and self._view.now < one.news_until:
-            self.waiters.show(one, f"waiting for news: {result.text}")
-        elif is_lost:
-            self.waiters.end(one, ExitStatus.FAILURE, result.text)
-        elif isinstance(one.request, StartUnits):
-            self._start_wait.reconcile_request(one, result)
-        elif result.outlook is Outlook.WAITING:
-            self._wait_on(one, result.text)
-        elif isinstance(one.request, GateRequest):
-            self._turn_away(one, result.text)
+        end = row.failure
+        if end is None or end.ending is not StopReason.FINISHED or not (row.has_been_up or end.was_skipped):
+            return False
+        what = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
+        self.waiters.end_away(one, f"{one.unit} {what} on {end.node}")
+        return True
 
-    def _turn_away(self, one: PendingRequest, text: str) -> None:
+    def _fail_if_unsatisfiable(self, one: PendingRequest, result: CheckResult) -> bool:
+        """Return whether the start cannot succeed. If so, fail the request once its grace period is over."""
+        if not self._start_wait.is_stalled(one, result) and result.outlook is not Outlook.UNSATISFIABLE:
+            return False
+        if self._view.now < one.news_until:
+            self.waiters.show(one, f"waiting for news: {result.text}")
+        else:
+            self.waiters.end(one, ExitStatus.FAILURE, result.text)
+        return True
+
+    def _turn_away(self, one: PendingGate, text: str) -> None:
         """Answer the gate of a unit that runs, unless it is to start here too."""
         spec, grant = self._view.spec(one.unit), self._view.grant(one.unit)
         if grant is not None and not grant.is_revoked:
@@ -300,15 +349,15 @@ class StartRequests:
             where = ", ".join(self._readiness.holders(one.unit))
             self.waiters.end_away(one, f"{one.unit} runs on {where}, not here")
 
-    def _wait_on(self, one: PendingRequest, text: str) -> None:
+    def _wait_on(self, one: PendingAwait, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""
         is_known = one.asked_at + STATUS_USEC <= self._view.now  # by then there is news of who needs it
         has_failed = is_known and self._readiness.pending_states(one.unit) == {AUTO_RESTART}
         is_in_vain = one.is_optional and not self._start_check.may_come_up(one.unit)
-        is_over = has_failed or (isinstance(one.request, AwaitRequest) and self._start_wait.is_over(one))
-        is_unasked = isinstance(one.request, AwaitRequest) and self._view.row(one.unit).desired is None
+        is_over = has_failed or self._start_wait.is_over(one)
+        is_unasked = self._view.row(one.unit).desired is None
         is_left_out = is_known and is_unasked and self._start_check.has_conflict(one.unit)
-        if is_in_vain or is_left_out or (is_over and self._is_optional(one.request)):
+        if is_in_vain or is_left_out or (is_over and self._is_optional(one.unit)):
             self.waiters.end(one, ExitStatus.FAILURE, text)
         else:
             self.waiters.show(one, text)

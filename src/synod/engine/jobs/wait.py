@@ -19,9 +19,8 @@ from synod.base.usec import NEVER, USEC_PER_MSEC, Usec
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.readiness import Readiness
 from synod.engine.dependencies.start_check import FAILURE_USEC, CheckResult, Outlook, StartCheck
-from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.request_state import PendingAwait, PendingCommand, PendingRequest
 from synod.engine.jobs.waiters import Waiters
-from synod.engine.protocol.requests import AwaitRequest
 from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, barred
@@ -44,7 +43,7 @@ class StopWait:
         is_behind = any(row.observed.get(node) != "active" for node in self._readiness.holders(unit))
         return Usec(self._view.now + NEWS_USEC) if is_behind and not self._view.is_exclusive(unit) else NEVER
 
-    def reconcile_request(self, one: PendingRequest) -> None:
+    def reconcile_request(self, one: PendingCommand) -> None:
         """End the wait for a stop that is over, or that a later start has taken the place of."""
         row, nodes = self._view.row(one.unit), self._view.state.nodes
         left = self._left(row)
@@ -83,7 +82,7 @@ class StopWait:
         running = (row.unit for row in held if row.is_seen_up or "deactivating" in row.observed.values())
         return next(running, None)
 
-    def _end_overtaken(self, one: PendingRequest, row: Row) -> None:
+    def _end_overtaken(self, one: PendingCommand, row: Row) -> None:
         is_new = all(grant.epoch >= one.revision for grant in row.grants.values())
         if is_new and self._view.is_exclusive(one.unit):
             return self._waiters.end(one, ExitStatus.SUCCESS, "")  # it was down in between
@@ -104,7 +103,7 @@ class StartWait:
         self._start_check = start_check
         self._waiters = waiters
 
-    def reconcile_request(self, one: PendingRequest, result: CheckResult) -> None:
+    def reconcile_request(self, one: PendingCommand, result: CheckResult) -> None:
         """End the wait for a start that is not hopeless, or say what it is for."""
         row = self._view.row(one.unit)
         missing = self._missing(row)
@@ -134,26 +133,21 @@ class StartWait:
         """Whether no further instance will come up. An end has to stand: it may be of the run before."""
         row, now = self._view.row(one.unit), self._view.now
         missing = self._missing(row)
-        have_ended = bool(missing) and all(map(row.has_ended_on, missing))
-        if (
-            not have_ended
-            or self._start_check.blocker(one.unit) is not None
-            or self._start_check.has_conflict(one.unit)
-        ):
-            one.ended_at = NEVER
-            return False
-        one.ended_at = one.ended_at or now
-        return one.ended_at + FAILURE_USEC <= now
+        have_ended = (
+            bool(missing)
+            and all(map(row.has_ended_on, missing))
+            and self._start_check.blocker(one.unit) is None
+            and not self._start_check.has_conflict(one.unit)
+        )
+        return one.time_ended(now, have_ended=have_ended) >= FAILURE_USEC
 
     def is_stalled(self, one: PendingRequest, result: CheckResult) -> bool:
         """Whether a provider has ended on all nodes without serving; that has to stand, too."""
-        is_own = result.stalled == one.unit and not isinstance(
-            one.request, AwaitRequest
-        )  # which is about to start
-        one.stalled_at = (one.stalled_at or self._view.now) if result.stalled and not is_own else NEVER
-        return one.stalled_at != NEVER and one.stalled_at + FAILURE_USEC <= self._view.now
+        is_own = result.stalled == one.unit and not isinstance(one, PendingAwait)  # it is about to start
+        is_stalled = bool(result.stalled) and not is_own
+        return one.time_stalled(self._view.now, is_stalled=is_stalled) >= FAILURE_USEC
 
-    def _end(self, one: PendingRequest, row: Row, missing: list[NodeName]) -> None:
+    def _end(self, one: PendingCommand, row: Row, missing: list[NodeName]) -> None:
         """Say what has become of the instances that are not up."""
         if failed := [name for name in missing if row.observed[name] == "failed"]:
             text = f"{one.unit} has failed on {', '.join(failed)}; the journal there says why"

@@ -9,19 +9,13 @@ from typing import Final
 from synod.base.exits import ExitStatus
 from synod.base.ids import UnitName
 from synod.base.messages import PRIORITY_INFO, PRIORITY_WARNING, MessageId
-from synod.base.usec import USEC_PER_MSEC, Usec
+from synod.base.usec import Usec
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.mirror_stops import CANCEL_DELAY_USEC
 from synod.engine.dependencies.mirrors import Mirrors
-from synod.engine.jobs.request_state import PendingRequest
+from synod.engine.jobs.request_state import PendingAwait, PendingCommand, PendingGate, PendingRequest
 from synod.engine.jobs.resume import Resumption
 from synod.engine.protocol.effects import Reply, ShowStatus, TurnAway
-from synod.engine.protocol.requests import AwaitRequest, GateRequest
-
-STATUS_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""How long a start takes before anybody is told what it waits for, and how long one text stands at least:
-each costs PID 1 a message, and most starts are over sooner.
-"""
 
 
 class Waiters:
@@ -42,25 +36,22 @@ class Waiters:
 
     def enter(self, one: PendingRequest) -> None:
         """Let a client wait."""
-        one.tell_at = Usec(self._view.now + STATUS_USEC)
         self.waiting[one.client] = one
-        if isinstance(one.request, AwaitRequest):
+        if isinstance(one, PendingAwait):
             self._refused.pop(one.unit, None)
             self._awaited[one.unit] = self._awaited.get(one.unit, 0) + 1
             self._view.outbox.enqueue([one.unit])
-        elif isinstance(one.request, GateRequest):
+        elif isinstance(one, PendingGate):
             self._gated[one.unit] = self._gated.get(one.unit, 0) + 1
 
     def show(self, one: PendingRequest, text: str) -> None:
         """Say what a client waits for, unless it was told something a moment ago."""
-        one.shown = text
-        if one.told != text and one.tell_at <= self._view.now:
-            one.told, one.tell_at = text, Usec(self._view.now + STATUS_USEC)
+        if one.update_status(text, self._view.now):
             self._view.outbox.put(ShowStatus(client=one.client, text=text))
 
     def end_away(self, one: PendingRequest, text: str) -> None:
         """Answer a start that another node has made."""
-        if isinstance(one.request, GateRequest):
+        if isinstance(one, PendingGate):
             self._view.outbox.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
             self._view.outbox.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
         self.end(one, ExitStatus.SUCCESS, text)
@@ -68,22 +59,22 @@ class Waiters:
     def end(self, one: PendingRequest, status: ExitStatus, text: str) -> None:
         """Give a client that waits its answer."""
         self._forget(one)
-        if status and isinstance(one.request, GateRequest | AwaitRequest):
+        if status and not isinstance(one, PendingCommand):
             self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
-        if status == ExitStatus.FAILURE and isinstance(one.request, GateRequest):
+        if status == ExitStatus.FAILURE and isinstance(one, PendingGate):
             self._view.outbox.put(TurnAway(unit=one.unit, text=text))
         self.reply(one.client, status, text)
-        if status and isinstance(one.request, AwaitRequest):
+        if status and isinstance(one, PendingAwait):
             self._end_dependents(one.unit, status, text)
 
     def _end_dependents(self, provider: UnitName, status: ExitStatus, text: str) -> None:
         """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
         self._refused[provider] = self._view.now
         for one in list(self.waiting.values()):
-            if isinstance(one.request, GateRequest) and provider in self._fatal(one.unit):
+            if isinstance(one, PendingGate) and provider in self._fatal(one.unit):
                 self.end(one, status, f"{one.unit} requires {provider}: {text}")
 
-    def has_lost_an_await(self, one: PendingRequest) -> bool:
+    def has_lost_an_await(self, one: PendingGate) -> bool:
         """Whether a start ends for an await that failed while the question of its gate was on its way."""
         ends = map(self._refused.get, self._fatal(one.unit))
         return any(end is not None and end + CANCEL_DELAY_USEC > one.asked_at for end in ends)
@@ -103,18 +94,21 @@ class Waiters:
         return one is not None
 
     def _forget(self, one: PendingRequest) -> None:
-        self._resumption.forget(one)
-        if self.waiting.pop(one.client, None) is None or not isinstance(
-            one.request, GateRequest | AwaitRequest
-        ):
-            return
-        counts = self._awaited if isinstance(one.request, AwaitRequest) else self._gated
-        counts[one.unit] -= 1
-        if not counts[one.unit]:
-            del counts[one.unit]
-        if isinstance(one.request, AwaitRequest):
+        was_waiting = self.waiting.pop(one.client, None) is not None
+        if isinstance(one, PendingGate):
+            self._resumption.forget(one)
+            if was_waiting:
+                _count_down(self._gated, one.unit)
+        elif isinstance(one, PendingAwait) and was_waiting:
+            _count_down(self._awaited, one.unit)
             self._view.outbox.enqueue([one.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:
         """Answer a client, whether it has waited or not."""
         self._view.outbox.put(Reply(client=client, status=status, text=text))
+
+
+def _count_down(counts: dict[UnitName, int], unit: UnitName) -> None:
+    counts[unit] -= 1
+    if not counts[unit]:
+        del counts[unit]
