@@ -264,7 +264,7 @@ class Node:
             case events.ShutdownBegun():
                 components.departure.shutdown_begun()
             case events.RequestReceived(client=client, request=request):
-                components.request_router.ask(client, request)
+                components.request_router.handle(client, request)
             case events.ClientGone(client=client):
                 if not components.start_requests.gone(client):
                     components.stop_requests.gone(client)
@@ -372,7 +372,7 @@ class Node:
             components.reporter.compare_again()
         self.view.outbox.enqueue(change.units)
         for unit in change.units:
-            components.start_requests.grace.meet(unit)
+            components.start_requests.grace.note_entry(unit)
         for name in change.nodes:
             self.view.outbox.enqueue(components.readiness.exports_of(name))
             row = self.state.nodes.get(name)
@@ -407,7 +407,7 @@ class Node:
         self._compaction.installed(snapshot)
         components.reporter.compare_again()
         for unit in view.state.rows:
-            components.start_requests.grace.meet(unit)
+            components.start_requests.grace.note_entry(unit)
         components.peers.reconcile()
         if view.state.successor:
             self._close(snapshot.index, snapshot.term)

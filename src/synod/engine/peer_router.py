@@ -88,7 +88,7 @@ class PeerRouter:
             case _ if isinstance(message, Message):
                 self._log.post(events.Receive(peer=peer, message=message))
             case PrefetchHint():
-                self._components.prefetch.hear(message)
+                self._components.prefetch.receive(message)
             case _:
                 self._receive_direct(peer, message, by=peer)
 

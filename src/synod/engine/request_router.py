@@ -102,13 +102,13 @@ class RequestRouter:
         self._admitting: dict[int, tuple[Admit, Usec]] = {}
         """Nodes that want a name that the log has not let go yet, and until when they may wait."""
 
-    def ask(self, client: int, request: Request) -> None:
+    def handle(self, client: int, request: Request) -> None:
         """Take one request; exactly one Reply follows, now or later."""
         match request:
             case GateRequest() | AwaitRequest():
-                self._start_requests.ask(client, request)
+                self._start_requests.handle(client, request)
             case HoldRequest():
-                self._stop_requests.ask(client, request)
+                self._stop_requests.handle(client, request)
             case PassReload():
                 self._remote_jobs.pass_reload(client, request.unit)
             case LeaveForShutdown():
@@ -138,9 +138,9 @@ class RequestRouter:
                         client, ExitStatus.NOT_QUORATE, "no majority of voters answers; nothing was changed"
                     )
                 else:
-                    self._ask_quorate(client, request)
+                    self._handle_quorate(client, request)
 
-    def _ask_quorate(
+    def _handle_quorate(
         self,
         client: int,
         request: KeepToken
@@ -172,9 +172,9 @@ class RequestRouter:
             case ConfirmOff():
                 self._confirm_off(client, request)
             case AttributeRequest() | TicketRequest() | PauseAll() | PropertyRequest() | MoveLog():
-                self._commit(client, _word(request))
+                self._commit(client, _command_for(request))
             case _:
-                self._ask_unit(client, request)
+                self._handle_unit(client, request)
 
     def _admit(self) -> None:
         """Let those join whose names are free.
@@ -182,11 +182,11 @@ class RequestRouter:
         The leader would take a new disk under an old name for that of the voter that was removed.
         """
         for client, (request, until) in list(self._admitting.items()):
-            is_free = request.node in self._view.state.nodes or not self._is_following(request.node)
-            if not is_free and self._view.now < until:
+            is_available = request.node in self._view.state.nodes or not self._is_following(request.node)
+            if not is_available and self._view.now < until:
                 continue
             del self._admitting[client]
-            if not is_free:
+            if not is_available:
                 text = f"'{request.node}' is still a member of the log; try again in a moment"
                 self._reply(client, ExitStatus.REFUSED, text)
                 continue
@@ -197,7 +197,7 @@ class RequestRouter:
             )  # fmt: skip
             self._commit(client, command)
 
-    def _ask_unit(
+    def _handle_unit(
         self, client: int, request: StartUnits | StopUnits | RestartUnits | MoveTo | Adopt
     ) -> None:
         if not self._is_known(request.unit) and not isinstance(request, Adopt):
@@ -205,11 +205,11 @@ class RequestRouter:
             return
         match request:
             case StartUnits() | StopUnits():
-                self._start_requests.ask(client, request)
+                self._start_requests.handle(client, request)
             case RestartUnits():
                 if not self._remote_jobs.submit(client, request.unit, "restart"):
                     # As systemctl: restarting what does not run starts it.
-                    self._start_requests.ask(client, StartUnits(unit=request.unit, is_waiting=True))
+                    self._start_requests.handle(client, StartUnits(unit=request.unit, is_waiting=True))
             case MoveTo():
                 self._move(client, request)
             case Adopt():
@@ -231,8 +231,10 @@ class RequestRouter:
             text = f"'{request.unit}' may not run on '{request.node}': {obstacle}"
             self._reply(client, ExitStatus.REFUSED, text)
         elif row.grant_on(request.node) is None and (lack := stranded(self._view.state, request.unit)):
-            user, provider = lack
-            text = f"'{user}' would not come back: it needs '{provider}', which is down; start that first"
+            dependent, provider = lack
+            text = (
+                f"'{dependent}' would not come back: it needs '{provider}', which is down; start that first"
+            )
             self._reply(client, ExitStatus.REFUSED, text)
         else:
             self._commit(client, MoveUnit(unit=request.unit, node=request.node))
@@ -270,8 +272,8 @@ class RequestRouter:
         self._admit()
         for client, request in list(self._confirming.items()):
             row = self._view.state.nodes.get(request.node)
-            is_heard = request.node in self._view.connected
-            if is_heard or row is None or (self._is_quorate() and row.state is not NodeState.ONLINE):
+            is_connected = request.node in self._view.connected
+            if is_connected or row is None or (self._is_quorate() and row.state is not NodeState.ONLINE):
                 del self._confirming[client]
                 self._confirm_off(client, request)
 
@@ -295,7 +297,9 @@ class RequestRouter:
         self._view.outbox.put(Reply(client=client, status=status, text=text))
 
 
-def _word(request: AttributeRequest | TicketRequest | PauseAll | PropertyRequest | MoveLog) -> Command:
+def _command_for(
+    request: AttributeRequest | TicketRequest | PauseAll | PropertyRequest | MoveLog,
+) -> Command:
     """Return what is said to the log when it is for the log to judge."""
     match request:
         case AttributeRequest():

@@ -8,8 +8,8 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.stop_barrier import NO_CLIENT
-from synod.engine.jobs.cancel import STAY_USEC
+from synod.engine.dependencies.stop_barrier import NOBODY
+from synod.engine.jobs.cancel import LINGER_USEC
 from synod.engine.jobs.stale_awaits import StaleAwaits
 from synod.engine.protocol.requests import Drain, GateRequest, StopUnits
 from synod.model.commands import Desired
@@ -84,7 +84,7 @@ def test_a_gate_that_asks_after_its_start_has_failed_says_why() -> None:
     world.run(10 * MSEC)
     reason = "no node of the cluster has an annotated unit 'ghost.service'"
     assert reason in said(world["c"], MessageId.UNIT_REFUSED, "web")[0]
-    world.run(STAY_USEC)
+    world.run(LINGER_USEC)
     assert [status for status, _ in answers] == [0]
     assert row(world, "web").desired is None
 

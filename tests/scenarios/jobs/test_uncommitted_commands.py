@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from synod.base.messages import MessageId
-from synod.engine.jobs.cancel import STAY_USEC
+from synod.engine.jobs.cancel import LINGER_USEC
 from synod.engine.jobs.start import StartRequests
 from synod.engine.jobs.stop import COMMIT_USEC
 from synod.model.commands import Desired
@@ -155,7 +155,7 @@ def test_a_start_that_joins_a_gate_just_before_the_log_has_the_request_is_made()
 def test_a_start_that_joins_a_gate_at_the_end_of_its_stay_is_made() -> None:
     """Its news would come after the answer."""
     world = pair()
-    call = say(world, ("start", 50 * MSEC), ("stop", STAY_USEC - 40 * MSEC), ("start", SEC))
+    call = say(world, ("start", 50 * MSEC), ("stop", LINGER_USEC - 40 * MSEC), ("start", SEC))
     assert (call.status, where(world, "web")) == (0, "c")
 
 
@@ -197,7 +197,7 @@ def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit
 
 def test_a_gate_that_never_asks_does_not_hold_up_the_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     world = pair("", "web")
-    monkeypatch.setattr(StartRequests, "ask", lambda *_: None)
+    monkeypatch.setattr(StartRequests, "handle", lambda *_: None)
     say(world, ("stop", 5 * MSEC), ("start", COMMIT_USEC - SEC))
     premise(where(world, "web") == "c", "the start has replaced the stop")
     world.run(2 * SEC)

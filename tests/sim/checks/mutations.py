@@ -258,7 +258,7 @@ def boots_over_what_was_said(patch: Patch) -> None:
 
 
 def takes_every_stop_for_a_request(patch: Patch) -> None:
-    patch.setattr(StopRequests, "_is_said_here", lambda self, unit, **_: True)
+    patch.setattr(StopRequests, "_is_user_request", lambda self, unit, **_: True)
     patch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
 
 

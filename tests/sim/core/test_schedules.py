@@ -48,7 +48,7 @@ def test_a_fuzz_run_over_a_broken_log_is_cut_short(monkeypatch: pytest.MonkeyPat
 
 
 def test_a_fuzz_run_over_broken_machines_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(StopRequests, "_is_said_here", lambda self, unit, **_: True)
+    monkeypatch.setattr(StopRequests, "_is_user_request", lambda self, unit, **_: True)
     monkeypatch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
     seed = next(seed for seed in range(40) if fails(seed))
     with pytest.raises(AssertionError, match=r"^wish: nobody") as short:

@@ -27,7 +27,7 @@ from synod.model.commands import Desired, SetDesired
 
 NO_START: Final = ("", "stop")
 """Types of a unit's job by which nobody waits for its gate."""
-STAY_USEC: Final = Usec(350 * USEC_PER_MSEC)
+LINGER_USEC: Final = Usec(350 * USEC_PER_MSEC)
 """Longer than the next command takes, and no time that a script would sleep."""
 
 
@@ -41,39 +41,39 @@ class Cancellations:
         self._start_check = start_check
         self._exclusive = exclusive
         self._proposals = proposals
-        self._asking: dict[UnitName, PendingGate] = {}
+        self._followed: dict[UnitName, PendingGate] = {}
         """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
         self._passed: dict[UnitName, PendingGate] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
         """Starts past their gates whose job was dropped, and whether the gate was open then."""
-        exclusive.defer_starts_of(self._asking)
+        exclusive.defer_starts_of(self._followed)
         exclusive.defer_starts_of(self._dropped)
         view.share_past_gate(self._passed)
 
-    def passed(self, one: PendingGate) -> None:
+    def passed(self, gate: PendingGate) -> None:
         """Note that a gate was answered: until its unit has begun, the start may still be called off."""
-        self._passed[one.unit] = one
-        self._settle(one.unit)
+        self._passed[gate.unit] = gate
+        self._settle(gate.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped; one that finds the gate closed again ends like any other."""
         if unit in self._passed:
             self._dropped[unit] = self._exclusive.is_open(unit)
-        if unit in self._asking or unit in self._passed:
+        if unit in self._followed or unit in self._passed:
             self._view.jobs.invalidate(unit)
 
-    def is_unsure(self, one: PendingGate) -> bool:
+    def is_rechecking(self, gate: PendingGate) -> bool:
         """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
-        return one.unit in self._asking and self._view.jobs.is_stale(one.unit)
+        return gate.unit in self._followed and self._view.jobs.is_stale(gate.unit)
 
     def reconcile(self, waiting: Container[int]) -> None:
         """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
-        for unit in [unit for unit, one in self._asking.items() if one.client not in waiting]:
-            self._let_go(unit)
-        for unit, one in list(self._passed.items()):
-            is_off = unit in self._dropped and self._look_at_dropped(one)
-            if is_off or not self._view.observed(unit).is_still or self._exclusive.is_starting(unit):
+        for unit in [unit for unit, gate in self._followed.items() if gate.client not in waiting]:
+            self._unfollow(unit)
+        for unit, gate in list(self._passed.items()):
+            is_canceled = unit in self._dropped and self._revert_if_canceled(gate)
+            if is_canceled or not self._view.observed(unit).is_still or self._exclusive.is_starting(unit):
                 del self._passed[unit]
                 self._settle(unit)
 
@@ -86,60 +86,60 @@ class Cancellations:
             self._exclusive.forgive(unit)
         self._view.outbox.enqueue([unit])
 
-    def _look_at_dropped(self, one: PendingGate) -> bool:
+    def _revert_if_canceled(self, gate: PendingGate) -> bool:
         """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
-        unit, seen = one.unit, self._view.observed(one.unit)
-        if self._is_gone(one, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
-            self.take_back(one)
+        unit, seen = gate.unit, self._view.observed(gate.unit)
+        if self._is_gone(gate, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
+            self.revert(gate)
             return True
         if not self._view.jobs.is_stale(unit):
             self._settle(unit)
         return False
 
-    def is_canceled(self, one: PendingGate) -> bool:
+    def is_canceled(self, gate: PendingGate) -> bool:
         """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
-        unit = one.unit
+        unit = gate.unit
         is_past = self._exclusive.is_open(unit) and not self._view.observed(unit).is_still
-        is_gone = self._is_gone(one, is_past=is_past or self._exclusive.is_starting(unit))
-        if one.job_state is not JobState.UNSEEN:
-            self._asking[unit] = one
-        elif self._asking.get(unit) is one:
-            self._let_go(unit)
+        is_gone = self._is_gone(gate, is_past=is_past or self._exclusive.is_starting(unit))
+        if gate.job_state is not JobState.UNSEEN:
+            self._followed[unit] = gate
+        elif self._followed.get(unit) is gate:
+            self._unfollow(unit)
         return is_gone
 
-    def _let_go(self, unit: UnitName) -> None:
-        del self._asking[unit]
+    def _unfollow(self, unit: UnitName) -> None:
+        del self._followed[unit]
         if self._view.observed(unit).is_gone:
             self._view.outbox.enqueue([unit])
 
-    def _is_gone(self, one: PendingGate, *, is_past: bool) -> bool:
+    def _is_gone(self, gate: PendingGate, *, is_past: bool) -> bool:
         """Follow a start from its question on; the answer waits until there is a wish to take back.
 
         ``is_past`` says that the unit may have begun: then it ends as any other does.
         """
-        view, seen = self._view, self._view.observed(one.unit)
-        is_committed = one.state is RequestState.COMMITTED
+        view, seen = self._view, self._view.observed(gate.unit)
+        is_committed = gate.state is RequestState.COMMITTED
         # A claim needs no wish, but without its start there is none, and the gate would never open.
-        if is_committed and one.revision == 0 and not is_contested(view, one.unit):
-            _ignore_job(one)
+        if is_committed and gate.revision == 0 and not is_contested(view, gate.unit):
+            _ignore_job(gate)
             return False
         if seen.is_unclear:
             return False
-        if not seen.is_gone and one.job_state not in (JobState.UNSEEN, JobState.QUEUED):
-            one.advance_job(JobInput.UNIT_BUSY)
-        if one.job_state not in (JobState.CANCELED, JobState.CANCEL_DEFERRED):
-            self._follow(one, is_past=is_past)  # later events cannot be the cause of a cancellation
-        return seen.is_gone and self._confirm(one, is_log_ready=is_committed and view.is_current)
+        if not seen.is_gone and gate.job_state not in (JobState.UNSEEN, JobState.QUEUED):
+            gate.advance_job(JobInput.UNIT_BUSY)
+        if gate.job_state not in (JobState.CANCELED, JobState.CANCEL_DEFERRED):
+            self._follow(gate, is_past=is_past)  # later events cannot be the cause of a cancellation
+        return seen.is_gone and self._confirm(gate, is_log_ready=is_committed and view.is_current)
 
-    def _follow(self, one: PendingGate, *, is_past: bool) -> None:
-        seen = self._view.observed(one.unit)
+    def _follow(self, gate: PendingGate, *, is_past: bool) -> None:
+        seen = self._view.observed(gate.unit)
         if seen.active == "activating":
-            one.note_joined()
-        is_done = one.has_joined and seen.is_gone and seen.has_worked
-        if is_done or is_past or self.has_other_cause(one.unit, one.asked_at):
-            _ignore_job(one)
-        elif seen.job and one.job_state is JobState.UNSEEN:
-            one.advance_job(JobInput.JOB_SEEN)
+            gate.note_joined()
+        is_done = gate.has_joined and seen.is_gone and seen.has_worked
+        if is_done or is_past or self.has_other_cause(gate.unit, gate.received_at):
+            _ignore_job(gate)
+        elif seen.job and gate.job_state is JobState.UNSEEN:
+            gate.advance_job(JobInput.JOB_SEEN)
 
     def _confirm(self, gate: PendingGate, *, is_log_ready: bool) -> bool:
         """Read a unit again that seems to have no job; return whether its request can be reverted now.
@@ -168,19 +168,19 @@ class Cancellations:
         """
         view = self._view
         is_ours = view.jobs.is_own_stop(unit) or self._start_check.stops_with_provider(unit, since=since)
-        is_going = view.is_shutting_down or view.is_leaving or not view.is_current
-        return is_ours or is_going or unit not in view.specs
+        is_departing = view.is_shutting_down or view.is_leaving or not view.is_current
+        return is_ours or is_departing or unit not in view.specs
 
-    def take_back(self, one: PendingGate) -> None:
+    def revert(self, gate: PendingGate) -> None:
         """Take back the wish of a start that was called off before it began, unless others have it too."""
-        if self._is_own_request(one.unit, one.revision):
-            self._deny(one.unit, lambda _: None)
+        if self._is_own_request(gate.unit, gate.revision):
+            self._propose_stop(gate.unit, lambda _: None)
 
-    def take_back_unasked(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
+    def revert_without_gate(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
         """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
-        is_off = self._view.observed(unit).is_gone and not self.has_other_cause(unit)
-        if is_off and self._is_own_request(unit, revision):
-            self._deny(unit, done)
+        is_canceled = self._view.observed(unit).is_gone and not self.has_other_cause(unit)
+        if is_canceled and self._is_own_request(unit, revision):
+            self._propose_stop(unit, done)
         else:
             done(unit)
 
@@ -189,14 +189,14 @@ class Cancellations:
         is_last = 0 < revision == row.revision and row.desired is Desired.STARTED
         return is_last and (self._view.grant(unit) is not None or not row.grants)
 
-    def _deny(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
+    def _propose_stop(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
         def settled(_: object) -> None:
             self._view.outbox.enqueue([unit])  # refused, it lets the gate open again
             done(unit)
 
         me, revision = self._view.me, self._view.row(unit).revision
-        denial = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
-        self._proposals.put(denial, settled)
+        stop = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
+        self._proposals.put(stop, settled)
         self._view.outbox.enqueue([unit])  # a gate that is open is closed
 
 
@@ -211,7 +211,7 @@ class _LingeringGate:
     unit: UnitName
     text: str
     until: Usec
-    is_read: bool = False
+    is_rechecked: bool = False
 
 
 class LingeringGates:
@@ -226,11 +226,13 @@ class LingeringGates:
         """When the first of them has stayed long enough."""
         if not self._lingering_gates:
             return None
-        return min((one.until for one in self._lingering_gates.values() if not one.is_read), default=None)
+        return min(
+            (gate.until for gate in self._lingering_gates.values() if not gate.is_rechecked), default=None
+        )
 
     def keep(self, client: int, unit: UnitName, text: str) -> None:
         """Put off the answer to a gate."""
-        self._lingering_gates[client] = _LingeringGate(unit, text, Usec(self._view.now + STAY_USEC))
+        self._lingering_gates[client] = _LingeringGate(unit, text, Usec(self._view.now + LINGER_USEC))
 
     def gone(self, client: int) -> None:
         """Forget a client that hung up."""
@@ -239,15 +241,15 @@ class LingeringGates:
     def reconcile(self) -> dict[int, GateRequest]:
         """Answer those that nobody has joined; return the questions of the others, which are new ones."""
         view, joined = self._view, dict[int, GateRequest]()
-        for client, one in list(self._lingering_gates.items()):
-            seen = view.observed(one.unit)
+        for client, gate in list(self._lingering_gates.items()):
+            seen = view.observed(gate.unit)
             if seen.job not in NO_START and not seen.is_unclear:
                 del self._lingering_gates[client]
-                joined[client] = GateRequest(unit=one.unit, job=seen.job)
-            elif one.unit in view.open_gates or (one.is_read and not view.jobs.is_stale(one.unit)):
+                joined[client] = GateRequest(unit=gate.unit, job=seen.job)
+            elif gate.unit in view.open_gates or (gate.is_rechecked and not view.jobs.is_stale(gate.unit)):
                 del self._lingering_gates[client]
-                view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS, text=one.text))
-            elif not one.is_read and one.until <= view.now:  # news of a start are put off
-                one.is_read = True
-                view.jobs.invalidate(one.unit)
+                view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS, text=gate.text))
+            elif not gate.is_rechecked and gate.until <= view.now:  # news of a start are put off
+                gate.is_rechecked = True
+                view.jobs.invalidate(gate.unit)
         return joined

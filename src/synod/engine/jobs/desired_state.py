@@ -42,21 +42,21 @@ from synod.model.state import Change
 from synod.model.tickets import lack
 from synod.model.transaction import Transaction, holder, pulled_in
 
-SILENCE_USEC: Final = Usec(2 * USEC_PER_SEC)
+HEARTBEAT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """A peer whose stream is still there after so long has been heard meanwhile."""
-NEWS_USEC: Final = Usec(2 * USEC_PER_SEC)
+GRACE_USEC: Final = Usec(2 * USEC_PER_SEC)
 """How long a unit that is new to the log is not given up: the first instance of a template is reported by
 one node, and by the others when they have heard of it.
 """
-TOGETHER_USEC: Final = Usec(500 * USEC_PER_MSEC)
+COLOCATION_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """How long a start waits for that of a unit it is colocated with: both may be in one transaction."""
 AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
 """How long the wish of a boot is repeated: a quorum may boot slower than this node."""
 
 
 @dataclass(slots=True)
-class _Start:
-    one: PendingRequest
+class _UnloggedStart:
+    request: PendingRequest
     units: list[UnitName]
     applied: int
     """The last entry by which they need no wish."""
@@ -70,75 +70,75 @@ class UnloggedStarts:
         self,
         view: NodeView,
         proposals: Proposals,
-        is_idle: Callable[[UnitName], bool],
+        needs_entry: Callable[[UnitName], bool],
         decided: Callable[[PendingRequest, bool], None],
     ) -> None:
         """``decided`` is told, once, whether a start needs its wish after all."""
         self._view = view
         self._proposals = proposals
-        self._is_idle = is_idle
+        self._needs_entry = needs_entry
         self._decided = decided
-        self._starts: dict[int, _Start] = {}
+        self._starts: dict[int, _UnloggedStart] = {}
 
-    def enter(self, one: PendingRequest, units: list[UnitName]) -> None:
+    def enter(self, request: PendingRequest, units: list[UnitName]) -> None:
         """Note that no wish was said for units."""
         if units:
-            self._starts[one.client] = _Start(one, units, self._view.state.applied)
+            self._starts[request.client] = _UnloggedStart(request, units, self._view.state.applied)
 
-    def is_too_early(self, one: PendingRequest, *, is_confirmed: bool) -> bool:
+    def is_unconfirmed(self, request: PendingRequest, *, is_confirmed: bool) -> bool:
         """Whether it is old news, perhaps, that a unit runs; without a quorum its node's word will do."""
-        is_heard = is_confirmed and one.asked_at + SILENCE_USEC <= self._view.now
-        return one.client in self._starts and not is_heard
+        is_trusted = is_confirmed and request.received_at + HEARTBEAT_USEC <= self._view.now
+        return request.client in self._starts and not is_trusted
 
-    def check(self, one: PendingRequest) -> None:
+    def check(self, request: PendingRequest) -> None:
         """Look at a start before its verdict."""
-        start = self._starts.get(one.client)
+        start = self._starts.get(request.client)
         if start is None:
             return
-        is_proposed = one.state is RequestState.PROPOSED
+        is_proposed = request.state is RequestState.PROPOSED
         if self._is_stopped_here(start):
             self._decide(start, is_needed=False)
-        elif start.applied != self._view.state.applied and not is_proposed and self._is_asked_for(one):
+        elif start.applied != self._view.state.applied and not is_proposed and self._still_exists(request):
             start.applied = self._view.state.applied
-            if any(map(self._is_idle, start.units)):
+            if any(map(self._needs_entry, start.units)):
                 self._decide(start, is_needed=True)
 
     def reconcile(self, waiting: Container[int]) -> None:
         """Send the entries; a start that was answered at once costs none."""
         for start in list(self._starts.values()):
-            if start.one.client not in waiting:
+            if start.request.client not in waiting:
                 self._forget(start)
-            elif not start.proposal and start.one.state is not RequestState.PROPOSED:
+            elif not start.proposal and start.request.state is not RequestState.PROPOSED:
                 self._send(start)
 
-    def _is_stopped_here(self, start: _Start) -> bool:
+    def _is_stopped_here(self, start: _UnloggedStart) -> bool:
         """Whether a stop is known to be the later word, in whatever order the two reach the log."""
         rows = self._view.state.rows
         reached = (name for unit in start.units if unit in rows for name in pulled_in(rows, unit))
         return any(self._proposals.proposed_state(name) is Desired.STOPPED for name in reached)
 
-    def _is_asked_for(self, one: PendingRequest) -> bool:
+    def _still_exists(self, request: PendingRequest) -> bool:
         """Whether a start is still there: a gate outlives one that is cancelled."""
-        return not isinstance(one, PendingGate) or bool(self._view.observed(one.unit).job)
+        return not isinstance(request, PendingGate) or bool(self._view.observed(request.unit).job)
 
-    def _send(self, start: _Start) -> None:
-        one = start.one
+    def _send(self, start: _UnloggedStart) -> None:
+        request = start.request
 
         def settled(change: object) -> None:
             start.proposal = 0
-            if change is not None and self._starts.get(one.client) is start:  # else it is sent anew
-                self.check(one)
-                if self._starts.get(one.client) is start:
+            if change is not None and self._starts.get(request.client) is start:  # else it is sent anew
+                self.check(request)
+                if self._starts.get(request.client) is start:
                     self._decide(start, is_needed=False)
 
         start.proposal = self._proposals.put(NoOp(), settled)
 
-    def _decide(self, start: _Start, *, is_needed: bool) -> None:
+    def _decide(self, start: _UnloggedStart, *, is_needed: bool) -> None:
         self._forget(start)
-        self._decided(start.one, is_needed)
+        self._decided(start.request, is_needed)
 
-    def _forget(self, start: _Start) -> None:
-        del self._starts[start.one.client]
+    def _forget(self, start: _UnloggedStart) -> None:
+        del self._starts[start.request.client]
         if start.proposal:
             self._proposals.withdraw(start.proposal)
 
@@ -148,27 +148,27 @@ class GracePeriod:
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
-        self._met: dict[UnitName, Usec] = {}
+        self._added_at: dict[UnitName, Usec] = {}
         """When units came into the log that were not in it when this node began to follow it."""
 
-    def meet(self, unit: UnitName) -> None:
+    def note_entry(self, unit: UnitName) -> None:
         """Note that an entry of the log named a unit."""
         if unit in self._view.state.rows:
-            self._met.setdefault(unit, self._view.now if self._view.is_registered else NEVER)
+            self._added_at.setdefault(unit, self._view.now if self._view.is_registered else NEVER)
         else:
-            self._met.pop(unit, None)
+            self._added_at.pop(unit, None)
 
     def until(self, unit: UnitName) -> Usec:
         """Say until when other nodes may still report a unit."""
         if not self._view.row(unit).reports:
-            return Usec(self._view.now + NEWS_USEC)
-        met = self._met.get(unit, NEVER)
-        if met != NEVER and met + NEWS_USEC > self._view.now:
-            return Usec(met + NEWS_USEC)
+            return Usec(self._view.now + GRACE_USEC)
+        added_at = self._added_at.get(unit, NEVER)
+        if added_at != NEVER and added_at + GRACE_USEC > self._view.now:
+            return Usec(added_at + GRACE_USEC)
         spec = self._view.row(unit).spec
         partners = spec.colocate_with if spec is not None else ()
         is_alone = any(not self._view.row(name).is_wanted for name in partners)
-        return Usec(self._view.now + TOGETHER_USEC) if is_alone else NEVER
+        return Usec(self._view.now + COLOCATION_USEC) if is_alone else NEVER
 
 
 class DesiredStateProposer:
@@ -191,19 +191,19 @@ class DesiredStateProposer:
         self._prefetch = prefetch
         self._stale_awaits = stale_awaits
         self._waiters = waiters
-        self.unlogged_starts: Final = UnloggedStarts(view, proposals, self._is_idle, self._caught_up)
+        self.unlogged_starts: Final = UnloggedStarts(view, proposals, self._needs_entry, self._caught_up)
 
-    def begin(self, one: PendingRequest) -> None:
+    def begin(self, request: PendingRequest) -> None:
         """Say the wish of a client now, or put it off."""
-        if isinstance(one, PendingAwait) and self._is_left_out(one.unit):
-            text = f"{one.unit} is left out: the same start starts a unit that conflicts with it"
-            self._waiters.end(one, ExitStatus.FAILURE, text)
-        elif isinstance(one, PendingAwait):
-            one.defer(Usec(self._view.now + GATE_USEC))
-        elif self._is_log_behind(one):
-            one.defer(Usec(self._view.now + NEWS_USEC))
+        if isinstance(request, PendingAwait) and self._is_left_out(request.unit):
+            text = f"{request.unit} is left out: the same start starts a unit that conflicts with it"
+            self._waiters.end(request, ExitStatus.FAILURE, text)
+        elif isinstance(request, PendingAwait):
+            request.defer(Usec(self._view.now + GATE_USEC))
+        elif self._is_log_behind(request):
+            request.defer(Usec(self._view.now + GRACE_USEC))
         else:
-            self._say(one)
+            self._submit(request)
 
     def _is_left_out(self, provider: UnitName) -> bool:
         """Whether no unit of this node would start a provider; an await does not say whose it is."""
@@ -215,49 +215,51 @@ class DesiredStateProposer:
         state = self._view.state
         return Transaction(state.rows, state.edges, state.applied).leaves_out(unit, provider)
 
-    def break_tie(self, one: PendingGate) -> None:
+    def break_tie(self, gate: PendingGate) -> None:
         """Let the log decide between two claims: the later word counts."""
-        one.advance(RequestInput.ENTRY_NEEDED)
-        self._propose(one, [one.unit], Desired.STARTED)
+        gate.advance(RequestInput.ENTRY_NEEDED)
+        self._propose(gate, [gate.unit], Desired.STARTED)
 
-    def reconcile_request(self, one: PendingRequest) -> None:
+    def reconcile_request(self, request: PendingRequest) -> None:
         """Say the wish of a client that waits, if it has turned out to be needed."""
-        self.unlogged_starts.check(one)
-        if one.state is RequestState.DEFERRED:
-            self._say_when_due(one)
+        self.unlogged_starts.check(request)
+        if request.state is RequestState.DEFERRED:
+            self._submit_deferred(request)
 
-    def _say_when_due(self, one: PendingRequest) -> None:
+    def _submit_deferred(self, request: PendingRequest) -> None:
         """Say a wish that was put off, if the reason for that is gone or its time is up."""
-        is_over = one.propose_at <= self._view.now
-        if not isinstance(one, PendingAwait):
-            if is_over or not self._is_log_behind(one):
-                self._say(one)
-        elif is_over or (self._view.is_current and not self._is_idle(one.unit)):  # a gate has said it
-            if self._stale_awaits.is_requested(one.unit, one.asked_at):
-                one.advance(RequestInput.NO_ENTRY_NEEDED)
+        is_over = request.propose_at <= self._view.now
+        if not isinstance(request, PendingAwait):
+            if is_over or not self._is_log_behind(request):
+                self._submit(request)
+        elif is_over or (
+            self._view.is_current and not self._needs_entry(request.unit)
+        ):  # a gate has said it
+            if self._stale_awaits.is_requested(request.unit, request.received_at):
+                request.advance(RequestInput.NO_ENTRY_NEEDED)
             else:
-                self._say(one)
+                self._submit(request)
 
-    def _is_log_behind(self, one: PendingRequest) -> bool:
+    def _is_log_behind(self, request: PendingRequest) -> bool:
         """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
-        is_stop = isinstance(one, PendingCommand) and one.desired is Desired.STOPPED
-        spec = None if is_stop else self._view.spec(one.unit)
+        is_stop = isinstance(request, PendingCommand) and request.desired is Desired.STOPPED
+        spec = None if is_stop else self._view.spec(request.unit)
         rows = map(self._view.row, spec.requisite if spec is not None else ())
-        unlogged_starts = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
-        return any(self._readiness.is_up(row.unit) for row in unlogged_starts)
+        unlogged = (row for row in rows if row.is_left_down or not (row.desired or row.is_seen_up))
+        return any(self._readiness.is_up(row.unit) for row in unlogged)
 
-    def _say(self, one: PendingRequest) -> None:
-        spec, known = self._view.spec(one.unit), self._view.row(one.unit).spec
+    def _submit(self, request: PendingRequest) -> None:
+        spec, known = self._view.spec(request.unit), self._view.row(request.unit).spec
         # A node whose agent is down may lack its instance too.
         is_for_all = known is not None and not known.is_exclusive
-        if isinstance(one, PendingCommand) and (one.desired is Desired.STOPPED or is_for_all):
-            self._propose(one, [one.unit], one.desired)
-        elif isinstance(one, PendingGate) and spec is not None and not spec.is_exclusive:
-            self._request_instance(one, spec)
+        if isinstance(request, PendingCommand) and (request.desired is Desired.STOPPED or is_for_all):
+            self._propose(request, [request.unit], request.desired)
+        elif isinstance(request, PendingGate) and spec is not None and not spec.is_exclusive:
+            self._request_instance(request, spec)
         elif not self._view.is_registered:  # the state that a new agent has replayed so far may be old
-            self._propose(one, [one.unit], Desired.STARTED)
+            self._propose(request, [request.unit], Desired.STARTED)
         else:
-            self._say_if_needed(one, (one.unit,))
+            self._propose_if_needed(request, (request.unit,))
 
     def _request_instance(self, gate: PendingGate, spec: UnitSpec) -> None:
         """Request this node's instance of a per-node unit. Usually only its providers need entries."""
@@ -272,31 +274,33 @@ class DesiredStateProposer:
         if self._start_check.has_conflict(unit):  # only a log entry stops the conflicting unit
             return self._propose(gate, [unit], Desired.STARTED)
         providers = tuple(name for name in spec.pulled_in if not self._leaves_out(unit, name))
-        return self._say_if_needed(gate, providers, self._lacking(spec))
+        return self._propose_if_needed(gate, providers, self._lacking(spec))
 
-    def _say_if_needed(
-        self, one: PendingRequest, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
+    def _propose_if_needed(
+        self, request: PendingRequest, units: tuple[UnitName, ...], lacking: Sequence[UnitName] = ()
     ) -> None:
-        idle = dict.fromkeys((*lacking, *filter(self._is_idle, units)))
-        one.note_proposed(idle)
-        self.unlogged_starts.enter(one, [name for name in units if name not in one.said])
-        if idle:
-            self._propose(one, list(idle), Desired.STARTED)
-        elif isinstance(one, PendingCommand):  # synodctl reports success only if the log has confirmed it
-            one.advance(RequestInput.CONFIRM)
+        needed = dict.fromkeys((*lacking, *filter(self._needs_entry, units)))
+        request.note_proposed(needed)
+        self.unlogged_starts.enter(request, [name for name in units if name not in request.proposed_units])
+        if needed:
+            self._propose(request, list(needed), Desired.STARTED)
+        elif isinstance(
+            request, PendingCommand
+        ):  # synodctl reports success only if the log has confirmed it
+            request.advance(RequestInput.CONFIRM)
         else:
-            one.advance(RequestInput.NO_ENTRY_NEEDED)
+            request.advance(RequestInput.NO_ENTRY_NEEDED)
 
-    def _caught_up(self, one: PendingRequest, is_needed: bool) -> None:
-        if one.client not in self._waiters.waiting:
+    def _caught_up(self, request: PendingRequest, is_needed: bool) -> None:
+        if request.client not in self._waiters.waiting:
             return
         if is_needed:
-            one.advance(RequestInput.ENTRY_NEEDED)
-            self.begin(one)
-        elif one.state is RequestState.CONFIRMING:
-            self._note_said(one, RequestInput.NO_ENTRY_NEEDED)
+            request.advance(RequestInput.ENTRY_NEEDED)
+            self.begin(request)
+        elif request.state is RequestState.CONFIRMING:
+            self._note_committed(request, RequestInput.NO_ENTRY_NEEDED)
 
-    def _is_idle(self, unit: UnitName) -> bool:
+    def _needs_entry(self, unit: UnitName) -> bool:
         """Whether saying "start" would change anything."""
         rows = self._view.state.rows
         if unit not in rows or rows[unit].spec is None:
@@ -305,13 +309,13 @@ class DesiredStateProposer:
             row = rows[name]
             if (row.desired is Desired.STOPPED or row.stopped_with) and self._view.is_exclusive(unit):
                 return True  # also while instances are up that have yet to carry out that stop
-            is_idle = (
+            needs_entry = (
                 (not row.is_wanted or row.kept is not None or is_held_up(row, self._view.state.nodes))
                 if not row.is_per_node
                 else not self._readiness.is_up(name)
             )
             if (
-                is_idle
+                needs_entry
                 or holder(rows, name) is not None
                 or self._proposals.proposed_state(name) is Desired.STOPPED
             ):
@@ -324,52 +328,52 @@ class DesiredStateProposer:
         """Name what runs everywhere and is up, but not as often, or not where, a unit needs it."""
         view, is_unplaced = self._view, spec.is_exclusive and not self._view.row(spec.unit).grants
         named = (*(share.unit for share in spec.shares), *spec.colocate_with)
-        free = (name for name in named if name in spec.pulled_in and not view.is_exclusive(name))
+        per_node = (name for name in named if name in spec.pulled_in and not view.is_exclusive(name))
         return [
-            name for name in free
+            name for name in per_node
             if not self._readiness.serves(name, spec) or (name in spec.colocate_with and is_unplaced)
         ]  # fmt: skip
 
-    def _propose(self, one: PendingRequest, units: list[UnitName], desired: Desired) -> None:
-        one.advance(RequestInput.PROPOSE)
-        left = dict.fromkeys(units)
+    def _propose(self, request: PendingRequest, units: list[UnitName], desired: Desired) -> None:
+        request.advance(RequestInput.PROPOSE)
+        remaining = dict.fromkeys(units)
         for unit in units:
 
             def settled(change: Change | None, unit: UnitName = unit) -> None:
-                left.pop(unit, None)
-                if change is None or one.client not in self._waiters.waiting:
+                remaining.pop(unit, None)
+                if change is None or request.client not in self._waiters.waiting:
                     return
                 if change.refusal:
-                    self._waiters.end(one, ExitStatus.FAILURE, change.refusal)
+                    self._waiters.end(request, ExitStatus.FAILURE, change.refusal)
                     return
-                if isinstance(one, PendingGate) and not left:
-                    self._stale_awaits.proposed_state(one.unit, one.asked_at)
-                if unit == one.unit:
-                    one.note_revision(self._view.row(unit).revision)
-                if not left:
-                    self._note_said(one, RequestInput.ENTRIES_APPLIED)
+                if isinstance(request, PendingGate) and not remaining:
+                    self._stale_awaits.gate_committed(request.unit, request.received_at)
+                if unit == request.unit:
+                    request.note_revision(self._view.row(unit).revision)
+                if not remaining:
+                    self._note_committed(request, RequestInput.ENTRIES_APPLIED)
 
             if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
                 set_desired = self._prefetch.start_command(unit)
             else:
                 set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)
-            self._proposals.put(set_desired, settled, timeout_usec=Usec(one.deadline - self._view.now))
+            self._proposals.put(set_desired, settled, timeout_usec=Usec(request.deadline - self._view.now))
 
-    def _note_said(self, one: PendingRequest, cause: RequestInput) -> None:
+    def _note_committed(self, request: PendingRequest, cause: RequestInput) -> None:
         """Note that the log has all of a wish; synodctl without --wait waits for no more."""
-        one.advance(cause)
-        if isinstance(one, PendingCommand) and not one.is_waiting:
-            self._waiters.end(one, ExitStatus.SUCCESS, "")
+        request.advance(cause)
+        if isinstance(request, PendingCommand) and not request.is_waiting:
+            self._waiters.end(request, ExitStatus.SUCCESS, "")
 
 
 class BootRequests:
     """Units that the boot asked for before the cluster could say whether they need a wish."""
 
-    def __init__(self, view: NodeView, proposals: Proposals, left: Iterable[UnitName]) -> None:
+    def __init__(self, view: NodeView, proposals: Proposals, remaining: Iterable[UnitName]) -> None:
         """``left``: what the boot had asked of an earlier agent."""
         self._view = view
         self._proposals = proposals
-        self._units = dict.fromkeys(left)
+        self._units = dict.fromkeys(remaining)
 
     def add(self, unit: UnitName) -> None:
         """Note that the boot asked for a unit."""

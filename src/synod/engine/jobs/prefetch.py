@@ -19,7 +19,7 @@ class Prefetch:
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
-        self._set_desired: SetDesired | None = None
+        self._planned: SetDesired | None = None
         self._planned_at = 0
         """The entry after which that was planned."""
 
@@ -27,21 +27,21 @@ class Prefetch:
         """Note that PID 1 has a job for the gate of a unit; of many in one transaction the first counts."""
         view, row = self._view, self._view.row(unit)
         if view.is_current and not row.grants and self._planned_at != view.state.applied:
-            for order in self.start_command(unit).grants:
-                if order.node in view.connected:
-                    view.outbox.send(order.node, PrefetchHint(unit=order.unit))
+            for grant in self.start_command(unit).grants:
+                if grant.node in view.connected:
+                    view.outbox.send(grant.node, PrefetchHint(unit=grant.unit))
 
     def start_command(self, unit: UnitName) -> SetDesired:
         """Return this node's wish that a unit starts, with the grants that follow from it now."""
         state = self._view.state
-        if self._set_desired is None or (self._set_desired.unit, self._planned_at) != (unit, state.applied):
-            self._set_desired, self._planned_at = (
+        if self._planned is None or (self._planned.unit, self._planned_at) != (unit, state.applied):
+            self._planned, self._planned_at = (
                 start_with_grants(state, unit, self._view.me),
                 state.applied,
             )
-        return self._set_desired
+        return self._planned
 
-    def hear(self, message: PrefetchHint) -> None:
+    def receive(self, message: PrefetchHint) -> None:
         """Load a unit of this node."""
         if message.unit in self._view.specs:
             self._view.outbox.put(Prepare(unit=message.unit))

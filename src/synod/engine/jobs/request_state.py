@@ -123,32 +123,32 @@ class PendingRequest:
     """The fields that gates, awaits and synodctl commands have in common."""
 
     def __init__(
-        self, client: int, unit: UnitName, asked_at: Usec, deadline: Usec, news_until: Usec
+        self, client: int, unit: UnitName, received_at: Usec, deadline: Usec, grace_until: Usec
     ) -> None:
         self.client: Final = client
         self.unit: Final = unit
-        self.asked_at: Final = asked_at
+        self.received_at: Final = received_at
         self.deadline = deadline
-        self.news_until: Final = news_until
+        self.grace_until: Final = grace_until
         """Until this time, reports of other nodes about the unit may still be missing from the log."""
         self.state = RequestState.NEW
         self.propose_at = NEVER
         """The end of the delay in state DEFERRED; NEVER in all other states."""
-        self.said: Final[dict[UnitName, None]] = {}
+        self.proposed_units: Final[dict[UnitName, None]] = {}
         """Units whose start was proposed. They are not checked again: two requests may undo each other."""
         self.revision = 0
         """The log index of the request's own entry for its unit; 0 if it has none."""
-        self.overrules = 0
+        self.overruled = 0
         """The unit's revision when the start of one instance was requested, which needs no entry itself."""
-        self.shown = ""
+        self.status = ""
         """The current status text."""
-        self.told = ""
+        self.sent_status = ""
         """The last status text that the client has received."""
-        self.tell_at = Usec(asked_at + STATUS_USEC)
+        self.next_status_at = Usec(received_at + STATUS_USEC)
         """The earliest time for the next status text."""
-        self.is_judged = False
+        self.is_checked = False
         """Whether the start check has run once. Later checks are rate-limited."""
-        self.is_resting = False
+        self.is_parked = False
         """Whether only a change of the unit or the next periodic start check can end the wait."""
         self._ended_at = NEVER
         self._stalled_at = NEVER
@@ -165,7 +165,7 @@ class PendingRequest:
 
     def note_proposed(self, units: Iterable[UnitName]) -> None:
         """Record that the start of these units is proposed for this request."""
-        self.said.update(dict.fromkeys(units))
+        self.proposed_units.update(dict.fromkeys(units))
 
     def note_revision(self, revision: int) -> None:
         """Record the unit's revision after the request's own entry was applied."""
@@ -173,27 +173,27 @@ class PendingRequest:
 
     def overrule(self, revision: int) -> None:
         """Record that this start is newer than the unit's desired state of the given revision."""
-        self.overrules = revision
+        self.overruled = revision
 
     def update_status(self, text: str, now: Usec) -> bool:
         """Store the status text, and return whether the caller must send it to the client now."""
-        self.shown = text
-        if self.told == text or now < self.tell_at:
+        self.status = text
+        if self.sent_status == text or now < self.next_status_at:
             return False
-        self.told, self.tell_at = text, Usec(now + STATUS_USEC)
+        self.sent_status, self.next_status_at = text, Usec(now + STATUS_USEC)
         return True
 
     def note_checked(self) -> None:
         """Record that the start check has run."""
-        self.is_judged = True
+        self.is_checked = True
 
-    def rest(self) -> None:
+    def park(self) -> None:
         """Skip this request until its unit changes or the next periodic start check runs."""
-        self.is_resting = True
+        self.is_parked = True
 
-    def wake(self) -> None:
+    def unpark(self) -> None:
         """Stop skipping this request."""
-        self.is_resting = False
+        self.is_parked = False
 
     def time_ended(self, now: Usec, *, have_ended: bool) -> int:
         """Record whether all missing instances have ended; return for how many microseconds, else 0."""
@@ -212,7 +212,7 @@ class PendingGate(PendingRequest):
     job_state: JobState = JobState.UNSEEN
     has_joined: bool = False
     """Whether an earlier start had passed the gate already. This job ends when that start ends."""
-    is_left: bool = False
+    has_other_cause: bool = False
     """Whether the job ends, or has ended, without a user's stop. The next agent could not find out."""
 
     def advance_job(self, cause: JobInput) -> None:
@@ -232,7 +232,7 @@ class PendingGate(PendingRequest):
 
     def note_cause(self, *, has_job: bool, has_other_cause: bool) -> None:
         """Record whether the job would end without a user's stop. That stays true once the job is gone."""
-        self.is_left = has_other_cause or (self.is_left and not has_job)
+        self.has_other_cause = has_other_cause or (self.has_other_cause and not has_job)
 
 
 class PendingAwait(PendingRequest):
@@ -250,9 +250,9 @@ class PendingCommand(PendingRequest):
     """``synodctl start`` or ``stop``. Without --wait (``is_waiting``) it ends in state COMMITTED."""
 
     def __init__(
-        self, client: int, unit: UnitName, asked_at: Usec, deadline: Usec, news_until: Usec,
+        self, client: int, unit: UnitName, received_at: Usec, deadline: Usec, grace_until: Usec,
         *, desired: Desired, is_waiting: bool,
     ) -> None:  # fmt: skip
-        super().__init__(client, unit, asked_at, deadline, news_until)
+        super().__init__(client, unit, received_at, deadline, grace_until)
         self.desired: Final = desired
         self.is_waiting: Final = is_waiting

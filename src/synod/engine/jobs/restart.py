@@ -41,7 +41,7 @@ class Restarts:
         self._begun: dict[UnitName, Usec] = {}
         self._pulling: dict[UnitName, int] = {}
         """Those that were typed while something that they require was down, with the last entry then."""
-        self._unjudged: dict[UnitName, None] = {}
+        self._unchecked: dict[UnitName, None] = {}
         """Those that this agent has found under way, before it knew the log."""
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
         """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
@@ -59,38 +59,38 @@ class Restarts:
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
             self._begun[unit] = view.now
             if not view.is_current:
-                self._unjudged[unit] = None
+                self._unchecked[unit] = None
             elif self._start_check.lacks_requirement(unit):
                 self._pulling[unit] = view.state.applied
-                if self._requires_a_command(unit) and not seen.has_failed:
+                if self._requires_a_oneshot(unit) and not seen.has_failed:
                     self._unprepared[unit] = None
         elif seen.job not in RESTART_JOBS and seen.job != "start":
             self._begun.pop(unit, None)
             self._pulling.pop(unit, None)
-            self._unjudged.pop(unit, None)
+            self._unchecked.pop(unit, None)
             self._unprepared.pop(unit, None)
-        if unit in self._unjudged and view.is_current:
-            del self._unjudged[unit]
-            if self._requires_what_has_ended(unit):
+        if unit in self._unchecked and view.is_current:
+            del self._unchecked[unit]
+            if self._requires_an_ended_unit(unit):
                 self._pulling[unit] = 0  # any stop may be later than the restart
 
-    def _requires_what_has_ended(self, unit: UnitName) -> bool:
+    def _requires_an_ended_unit(self, unit: UnitName) -> bool:
         """Whether the log says so; a new agent may not have heard yet of providers that are up."""
         spec = self._view.row(unit).spec
         rows = map(self._view.row, spec.requires if spec is not None else ())
         return any(row.has_ended and not row.is_done for row in rows)
 
-    def _requires_a_command(self, unit: UnitName) -> bool:
+    def _requires_a_oneshot(self, unit: UnitName) -> bool:
         """Whether an exclusive unit requires something that is done: its gate would stay open."""
         spec = self._view.spec(unit)
         required = spec.requires if spec is not None and spec.is_exclusive else ()
         return any(self._view.row(name).is_done for name in required)
 
-    def has_asked(self, one: PendingGate) -> None:
+    def gate_committed(self, gate: PendingGate) -> None:
         """Note that the log has what a client had to say."""
-        if one.unit in self._unprepared:
-            del self._unprepared[one.unit]
-            self._view.outbox.enqueue([one.unit])
+        if gate.unit in self._unprepared:
+            del self._unprepared[gate.unit]
+            self._view.outbox.enqueue([gate.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
         """Whether the gate that asks now is that of a restart that has nothing to wish for.
@@ -130,9 +130,9 @@ class Restarts:
                 continue
             (begun, revision), seen = self._dropped.pop(unit), view.observed(unit)
             view.outbox.enqueue([unit])
-            is_off = _is_stopped(seen, is_restart=begun != NEVER)
-            is_word = view.observed(DRAIN).is_up and not self._has_other_cause(unit, begun)
-            if is_off and is_word and seen.load != "masked":
+            is_stopped = _is_stopped(seen, is_restart=begun != NEVER)
+            is_by_user = view.observed(DRAIN).is_up and not self._has_other_cause(unit, begun)
+            if is_stopped and is_by_user and seen.load != "masked":
                 ended[unit] = revision
         return ended
 

@@ -39,12 +39,12 @@ class StaleAwaits:
         """Note a start whose gate has told an earlier agent what it wishes; no await was heard since."""
         self._expect(unit, ())
 
-    def _expect(self, unit: UnitName, heard: Container[UnitName]) -> None:
+    def _expect(self, unit: UnitName, waiting: Container[UnitName]) -> None:
         spec = self._view.specs.get(unit)
         if spec is None:
             return
         for provider in spec.awaited:
-            if not self._mirrors.has_file(provider) and provider not in heard:
+            if not self._mirrors.has_file(provider) and provider not in waiting:
                 self._targets[provider] = (bound_of if provider in spec.binds_to else mirror_of)(provider)
                 self._view.jobs.invalidate(self._targets[provider])
 
@@ -58,14 +58,14 @@ class StaleAwaits:
         ):
             del self._targets[unit]
 
-    def proposed_state(self, unit: UnitName, asked_at: Usec) -> None:
+    def gate_committed(self, unit: UnitName, received_at: Usec) -> None:
         """Note that the wish of a gate is in the log."""
         spec = self._view.spec(unit)
-        self._requested |= dict.fromkeys(spec.pulled_in if spec is not None else (), asked_at)
+        self._requested |= dict.fromkeys(spec.pulled_in if spec is not None else (), received_at)
 
-    def is_requested(self, provider: UnitName, asked_at: Usec) -> bool:
+    def is_requested(self, provider: UnitName, received_at: Usec) -> bool:
         """Whether an await came with a gate that has spoken for it: twice would repeat a failed start."""
-        return provider in self._requested and abs(self._requested[provider] - asked_at) < GATE_USEC
+        return provider in self._requested and abs(self._requested[provider] - received_at) < GATE_USEC
 
     def take(self, provider: UnitName) -> bool:
         """Return whether the await that asks now is one of them; the next one is not."""

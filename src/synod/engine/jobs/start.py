@@ -43,11 +43,11 @@ from synod.model.commands import Desired, StopReason
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
 
-ANSWER_USEC: Final = Usec(5 * USEC_PER_SEC)
+REPLY_MARGIN_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
-JUDGE_USEC: Final = Usec(50 * USEC_PER_MSEC)
+CHECK_INTERVAL_USEC: Final = Usec(50 * USEC_PER_MSEC)
 """Between two verdicts on a start that waits: to judge 50 at every event took longer than the starts."""
-VERDICT_USEC: Final = Usec(4 * USEC_PER_MSEC)
+CHECK_PER_REQUEST_USEC: Final = Usec(4 * USEC_PER_MSEC)
 """The same for each of them when they are many: the share of the time that verdicts take must not grow."""
 
 
@@ -85,33 +85,37 @@ class StartRequests:
         self._stop_wait = StopWait(view, readiness, self.waiters)
         self._start_wait = StartWait(view, readiness, start_check, self.waiters)
         self._lingering_gates = LingeringGates(view)
-        self._judge_at = NEVER
-        self._is_put_off = False
-        self._touched: dict[UnitName, None] = {}
+        self._check_at = NEVER
+        self._is_check_postponed = False
+        self._changed: dict[UnitName, None] = {}
         """Units of which there is news since the last look."""
 
     @property
     def deadline(self) -> Usec | None:
         """When the first of them has waited long enough."""
-        spare = self._lingering_gates.deadline
+        lingering = self._lingering_gates.deadline
         if not self.waiters.waiting:
-            return spare
+            return lingering
         waiting = self.waiters.waiting.values()
-        marks = [one.news_until for one in waiting if one.news_until > self._view.now]
-        marks += [one.tell_at for one in waiting if one.shown != one.told and one.tell_at > self._view.now]
-        marks += [one.propose_at for one in waiting if one.propose_at != NEVER]
-        marks += [self._judge_at] if self._is_put_off else []
-        marks += [spare] if spare is not None else []
-        return min((*marks, *(one.deadline for one in waiting)))
+        times = [request.grace_until for request in waiting if request.grace_until > self._view.now]
+        times += [
+            request.next_status_at
+            for request in waiting
+            if request.status != request.sent_status and request.next_status_at > self._view.now
+        ]
+        times += [request.propose_at for request in waiting if request.propose_at != NEVER]
+        times += [self._check_at] if self._is_check_postponed else []
+        times += [lingering] if lingering is not None else []
+        return min((*times, *(request.deadline for request in waiting)))
 
-    def ask(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
+    def handle(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
         """Take a request that may have to wait."""
         unit, now, spec = request.unit, self._view.now, self._view.spec(request.unit)
         timeout_usec = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         deadline = Usec(now + timeout_usec)
         match request:
             case GateRequest() | AwaitRequest() if self._view.is_booting and not self._is_claim(unit):
-                self._ask_at_boot(client, request)
+                self._reply_at_boot(client, request)
             case GateRequest() if self._is_obsolete(request):
                 self._dismiss(client, request)
             case GateRequest():
@@ -120,9 +124,9 @@ class StartRequests:
                 self._enter_helper(PendingAwait(client, unit, now, deadline, self.grace.until(unit)))
             case StartUnits() | StopUnits():
                 is_stop = isinstance(request, StopUnits)
-                news_until = self._stop_wait.news_until(unit) if is_stop else self.grace.until(unit)
+                grace_until = self._stop_wait.grace_until(unit) if is_stop else self.grace.until(unit)
                 command = PendingCommand(
-                    client, unit, now, deadline, news_until,
+                    client, unit, now, deadline, grace_until,
                     desired=Desired.STOPPED if is_stop else Desired.STARTED, is_waiting=request.is_waiting,
                 )  # fmt: skip
                 self.waiters.enter(command)
@@ -134,46 +138,46 @@ class StartRequests:
         """Whether this agent is starting a per-node unit that conflicts with another unit."""
         return is_contested(self._view, unit) and self._view.jobs.is_being_started(unit)
 
-    def _enter_helper(self, one: PendingGate | PendingAwait) -> None:
+    def _enter_helper(self, request: PendingGate | PendingAwait) -> None:
         """Accept the request of a helper unit, and extend the start timeout of that unit."""
-        self.waiters.enter(one)
-        span = Usec(one.deadline - one.asked_at + ANSWER_USEC)
-        self._view.outbox.put(Extend(client=one.client, span=span))
+        self.waiters.enter(request)
+        span = Usec(request.deadline - request.received_at + REPLY_MARGIN_USEC)
+        self._view.outbox.put(Extend(client=request.client, span=span))
         if self._resumption.is_pending:
-            one.advance(RequestInput.SAVED_GATES_PENDING)
+            request.advance(RequestInput.SAVED_GATES_PENDING)
         else:
-            self._begin(one)
+            self._begin(request)
 
     def note_changed(self, units: dict[UnitName, None]) -> None:
         """Have the clients that wait for these units checked again."""
-        self._touched.update(units)
+        self._changed.update(units)
 
     def gone(self, client: int) -> bool:
         """Forget a client that hung up; return whether it was waiting for a verdict."""
         self._lingering_gates.gone(client)
         return self.waiters.gone(client)
 
-    def _begin(self, one: PendingRequest) -> None:
+    def _begin(self, request: PendingRequest) -> None:
         """Decide whether a request in state NEW comes from a user, and may therefore need a log entry."""
-        match one:
-            case PendingGate() if self._resumption.resume(one):
+        match request:
+            case PendingGate() if self._resumption.resume(request):
                 pass
-            case PendingGate() if self.restarts.is_at_gate(one.unit):
-                one.advance(RequestInput.NO_ENTRY_NEEDED)
-            case PendingGate() if self._is_own_gate(one.unit):
-                self._join_own_start(one)
-            case PendingAwait() if self._is_own_await(one.unit):
-                self._join_own_start(one)
-                if self._is_optional(one.unit):
-                    one.make_optional()
+            case PendingGate() if self.restarts.is_at_gate(request.unit):
+                request.advance(RequestInput.NO_ENTRY_NEEDED)
+            case PendingGate() if self._is_own_gate(request.unit):
+                self._join_own_start(request)
+            case PendingAwait() if self._is_own_await(request.unit):
+                self._join_own_start(request)
+                if self._is_optional(request.unit):
+                    request.make_optional()
             case _:
-                self._proposer.begin(one)
+                self._proposer.begin(request)
 
-    def _join_own_start(self, one: PendingRequest) -> None:
+    def _join_own_start(self, request: PendingRequest) -> None:
         """Propose nothing for a start that this agent made: a user may just have stopped its provider."""
-        one.advance(RequestInput.NO_ENTRY_NEEDED)
-        if is_contested(self._view, one.unit):
-            one.overrule(self._view.row(one.unit).revision)
+        request.advance(RequestInput.NO_ENTRY_NEEDED)
+        if is_contested(self._view, request.unit):
+            request.overrule(self._view.row(request.unit).revision)
 
     def _is_obsolete(self, request: GateRequest) -> bool:
         """Whether a gate has been left behind: its unit is not to start any more, or only later.
@@ -213,7 +217,7 @@ class StartRequests:
         view, users = self._view, self._view.state.edges.needed_by.get(provider, {})
         return not any(view.jobs.is_being_started(name) or view.observed(name).job for name in users)
 
-    def _ask_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
+    def _reply_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
         """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
         if isinstance(request, GateRequest):
             self._per_node.wanted_at_boot(request.unit)
@@ -224,54 +228,56 @@ class StartRequests:
 
     def reconcile(self) -> None:
         """Answer whoever can be answered; tell the others what they wait for."""
-        touched, self._touched = self._touched, {}
-        for client, request in self._lingering_gates.reconcile().items():
-            self.ask(client, request)
+        changed, self._changed = self._changed, {}
+        for client, joined in self._lingering_gates.reconcile().items():
+            self.handle(client, joined)
         self._boot.reconcile()
         self._resumption.reconcile()
-        is_due = self._judge_at <= self._view.now
-        self._is_put_off = not is_due
-        if is_due:
-            self._judge_at = Usec(self._view.now + max(JUDGE_USEC, VERDICT_USEC * len(self.waiters.waiting)))
-        is_calm = not is_due and self._view.is_current
-        for one in list(self.waiters.waiting.values()):
-            if not (is_calm and one.is_resting and one.unit not in touched):
-                self._reconcile_request(one, is_due=is_due or not one.is_judged)
+        may_check = self._check_at <= self._view.now
+        self._is_check_postponed = not may_check
+        if may_check:
+            self._check_at = Usec(
+                self._view.now + max(CHECK_INTERVAL_USEC, CHECK_PER_REQUEST_USEC * len(self.waiters.waiting))
+            )
+        may_skip = not may_check and self._view.is_current
+        for request in list(self.waiters.waiting.values()):
+            if not (may_skip and request.is_parked and request.unit not in changed):
+                self._reconcile_request(request, may_check=may_check or not request.is_checked)
         self.cancellations.reconcile(self.waiters.waiting)
         self._proposer.unlogged_starts.reconcile(self.waiters.waiting)
 
-    def _reconcile_request(self, one: PendingRequest, *, is_due: bool) -> None:
-        one.wake()
-        if one.state is RequestState.RESUMING and not self._resumption.is_pending:
-            one.advance(RequestInput.SAVED_GATES_RESOLVED)
-            self._begin(one)
-        self._proposer.reconcile_request(one)
-        if one.client not in self.waiters.waiting:
+    def _reconcile_request(self, request: PendingRequest, *, may_check: bool) -> None:
+        request.unpark()
+        if request.state is RequestState.RESUMING and not self._resumption.is_pending:
+            request.advance(RequestInput.SAVED_GATES_RESOLVED)
+            self._begin(request)
+        self._proposer.reconcile_request(request)
+        if request.client not in self.waiters.waiting:
             return
-        if isinstance(one, PendingGate) and self.cancellations.is_canceled(one):
-            self._call_off(one)
-        elif one.state is not RequestState.COMMITTED or not self._view.is_current:
-            self.waiters.show(one, "waiting for the cluster's log to accept the wish")
-        elif isinstance(one, PendingGate):
-            self._check_gate(one, is_due=is_due)
-        elif isinstance(one, PendingAwait):
-            self._check_await(one, is_due=is_due)
-        elif isinstance(one, PendingCommand):
-            self._check_command(one, is_due=is_due)
-        is_saved = one.client in self.waiters.waiting and one.state is not RequestState.RESUMING
-        if is_saved and isinstance(one, PendingGate):
-            self._resumption.note(one)
+        if isinstance(request, PendingGate) and self.cancellations.is_canceled(request):
+            self._cancel(request)
+        elif request.state is not RequestState.COMMITTED or not self._view.is_current:
+            self.waiters.show(request, "waiting for the cluster's log to accept the wish")
+        elif isinstance(request, PendingGate):
+            self._check_gate(request, may_check=may_check)
+        elif isinstance(request, PendingAwait):
+            self._check_await(request, may_check=may_check)
+        elif isinstance(request, PendingCommand):
+            self._check_command(request, may_check=may_check)
+        is_saved = request.client in self.waiters.waiting and request.state is not RequestState.RESUMING
+        if is_saved and isinstance(request, PendingGate):
+            self._resumption.note(request)
 
-    def _call_off(self, one: PendingGate) -> None:
-        if not self.waiters.has_lost_an_await(one):  # which is nobody's word
-            self.cancellations.take_back(one)
-        self.waiters.gone(one.client)
-        self._lingering_gates.keep(one.client, one.unit, "its start was called off")
+    def _cancel(self, gate: PendingGate) -> None:
+        if not self.waiters.has_failed_await(gate):  # which is nobody's word
+            self.cancellations.revert(gate)
+        self.waiters.gone(gate.client)
+        self._lingering_gates.keep(gate.client, gate.unit, "its start was called off")
 
-    def _check_gate(self, gate: PendingGate, *, is_due: bool) -> None:
+    def _check_gate(self, gate: PendingGate, *, may_check: bool) -> None:
         unit = gate.unit
-        self.restarts.has_asked(gate)
-        if self.cancellations.is_unsure(gate):
+        self.restarts.gate_committed(gate)
+        if self.cancellations.is_rechecking(gate):
             return
         if self._exclusive.is_open(unit):
             self._exclusive.passed(unit)
@@ -279,93 +285,97 @@ class StartRequests:
             self.waiters.end(gate, ExitStatus.SUCCESS, "")
         elif is_tied(self._view, unit):
             self._proposer.break_tie(gate)
-        elif is_due or self._readiness.is_up(unit):
+        elif may_check or self._readiness.is_up(unit):
             blocker = self._start_check.blocker(unit) if self._readiness.exported(unit) else None
-            result = blocker or self._start_check.evaluate(unit, overruled=gate.overrules)
+            result = blocker or self._start_check.evaluate(unit, overruled=gate.overruled)
             gate.note_checked()
             if self._end_if_finished(gate) or self._fail_if_unsatisfiable(gate, result):
                 return
             if result.outlook is Outlook.WAITING:
                 self.waiters.show(gate, result.text)
             else:
-                self._turn_away(gate, result.text)
+                self._reply_if_elsewhere(gate, result.text)
 
-    def _check_await(self, one: PendingAwait, *, is_due: bool) -> None:
-        unit = one.unit
+    def _check_await(self, request: PendingAwait, *, may_check: bool) -> None:
+        unit = request.unit
         is_ready = self._mirrors.has_file(unit) and self._readiness.is_confirmed(unit)
         if is_ready or (self._view.row(unit).is_done and not self._start_check.may_come_up(unit)):
-            self.waiters.end(one, ExitStatus.SUCCESS, "")
-        elif is_due or self._readiness.is_up(unit):
-            result = self._start_check.evaluate(unit, overruled=one.overrules)
-            one.note_checked()
-            if not self._fail_if_unsatisfiable(one, result) and result.outlook is Outlook.WAITING:
-                self._wait_on(one, result.text)
+            self.waiters.end(request, ExitStatus.SUCCESS, "")
+        elif may_check or self._readiness.is_up(unit):
+            result = self._start_check.evaluate(unit, overruled=request.overruled)
+            request.note_checked()
+            if not self._fail_if_unsatisfiable(request, result) and result.outlook is Outlook.WAITING:
+                self._wait_or_fail(request, result.text)
         else:
-            one.rest()
+            request.park()
 
-    def _check_command(self, command: PendingCommand, *, is_due: bool) -> None:
+    def _check_command(self, command: PendingCommand, *, may_check: bool) -> None:
         if command.desired is Desired.STOPPED:
             self._stop_wait.reconcile_request(command)
-        elif is_due or self._readiness.is_up(command.unit):
+        elif may_check or self._readiness.is_up(command.unit):
             result = self._start_check.evaluate(command.unit)
             command.note_checked()
             if not (self._end_if_finished(command) or self._fail_if_unsatisfiable(command, result)):
                 self._start_wait.reconcile_request(command, result)
 
-    def _end_if_finished(self, one: PendingGate | PendingCommand) -> bool:
+    def _end_if_finished(self, request: PendingGate | PendingCommand) -> bool:
         """Reply with success, as systemd does, if the unit has finished or was skipped; return whether."""
-        row = self._view.row(one.unit)
+        row = self._view.row(request.unit)
         end = row.failure
         if end is None or end.ending is not StopReason.FINISHED or not (row.has_been_up or end.was_skipped):
             return False
-        what = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
-        self.waiters.end_away(one, f"{one.unit} {what} on {end.node}")
+        outcome = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
+        self.waiters.end_elsewhere(request, f"{request.unit} {outcome} on {end.node}")
         return True
 
-    def _fail_if_unsatisfiable(self, one: PendingRequest, result: CheckResult) -> bool:
+    def _fail_if_unsatisfiable(self, request: PendingRequest, result: CheckResult) -> bool:
         """Return whether the start cannot succeed. If so, fail the request once its grace period is over."""
-        if not self._start_wait.is_stalled(one, result) and result.outlook is not Outlook.UNSATISFIABLE:
+        if not self._start_wait.is_stalled(request, result) and result.outlook is not Outlook.UNSATISFIABLE:
             return False
-        if self._view.now < one.news_until:
-            self.waiters.show(one, f"waiting for news: {result.text}")
+        if self._view.now < request.grace_until:
+            self.waiters.show(request, f"waiting for news: {result.text}")
         else:
-            self.waiters.end(one, ExitStatus.FAILURE, result.text)
+            self.waiters.end(request, ExitStatus.FAILURE, result.text)
         return True
 
-    def _turn_away(self, one: PendingGate, text: str) -> None:
+    def _reply_if_elsewhere(self, gate: PendingGate, text: str) -> None:
         """Answer the gate of a unit that runs, unless it is to start here too."""
-        spec, grant = self._view.spec(one.unit), self._view.grant(one.unit)
+        spec, grant = self._view.spec(gate.unit), self._view.grant(gate.unit)
         if grant is not None and not grant.is_revoked:
-            self.waiters.show(one, f"{text}; waiting until it may start here as well")
-        elif spec is None or not spec.is_exclusive or self._readiness.exported(one.unit):
+            self.waiters.show(gate, f"{text}; waiting until it may start here as well")
+        elif spec is None or not spec.is_exclusive or self._readiness.exported(gate.unit):
             return
-        elif self._proposer.unlogged_starts.is_too_early(
-            one, is_confirmed=self._readiness.is_confirmed(one.unit)
+        elif self._proposer.unlogged_starts.is_unconfirmed(
+            gate, is_confirmed=self._readiness.is_confirmed(gate.unit)
         ):
             self.waiters.show(
-                one, f"{text}, by the last news; waiting for the cluster's log to confirm that"
+                gate, f"{text}, by the last news; waiting for the cluster's log to confirm that"
             )
         else:
-            where = ", ".join(self._readiness.holders(one.unit))
-            self.waiters.end_away(one, f"{one.unit} runs on {where}, not here")
+            where = ", ".join(self._readiness.holders(gate.unit))
+            self.waiters.end_elsewhere(gate, f"{gate.unit} runs on {where}, not here")
 
-    def _wait_on(self, one: PendingAwait, text: str) -> None:
+    def _wait_or_fail(self, request: PendingAwait, text: str) -> None:
         """Say what a start waits for, unless that would hold up one that can do without it."""
-        is_known = one.asked_at + STATUS_USEC <= self._view.now  # by then there is news of who needs it
-        has_failed = is_known and self._readiness.pending_states(one.unit) == {AUTO_RESTART}
-        is_in_vain = one.is_optional and not self._start_check.may_come_up(one.unit)
-        is_over = has_failed or self._start_wait.is_over(one)
-        is_unasked = self._view.row(one.unit).desired is None
-        is_left_out = is_known and is_unasked and self._start_check.has_conflict(one.unit)
-        if is_in_vain or is_left_out or (is_over and self._is_optional(one.unit)):
-            self.waiters.end(one, ExitStatus.FAILURE, text)
+        is_known = (
+            request.received_at + STATUS_USEC <= self._view.now
+        )  # by then there is news of who needs it
+        has_failed = is_known and self._readiness.pending_states(request.unit) == {AUTO_RESTART}
+        is_not_starting = request.is_optional and not self._start_check.may_come_up(request.unit)
+        is_over = has_failed or self._start_wait.is_over(request)
+        is_unrequested = self._view.row(request.unit).desired is None
+        is_left_out = is_known and is_unrequested and self._start_check.has_conflict(request.unit)
+        if is_not_starting or is_left_out or (is_over and self._is_optional(request.unit)):
+            self.waiters.end(request, ExitStatus.FAILURE, text)
         else:
-            self.waiters.show(one, text)
+            self.waiters.show(request, text)
 
     def tick(self) -> None:
         """Give up on whoever has waited long enough."""
-        for one in list(self.waiters.waiting.values()):
-            if one.deadline <= self._view.now:
+        for request in list(self.waiters.waiting.values()):
+            if request.deadline <= self._view.now:
                 self.waiters.end(
-                    one, ExitStatus.TIMEOUT, f"gave up waiting: {one.shown or 'no answer from the cluster'}"
+                    request,
+                    ExitStatus.TIMEOUT,
+                    f"gave up waiting: {request.status or 'no answer from the cluster'}",
                 )

@@ -73,9 +73,9 @@ class StopOrigin:
             return False
         targets = (*map(bound_of, spec.needed), *map(mirror_of, spec.needed))
         is_stop_propagated = any(mirror_stops.was_stopping(target, since) for target in targets)
-        return not is_stop_propagated and not any(map(self._has_fallen, spec.needed))
+        return not is_stop_propagated and not any(map(self._is_going_down, spec.needed))
 
-    def _has_fallen(self, provider: UnitName) -> bool:
+    def _is_going_down(self, provider: UnitName) -> bool:
         """Whether a provider on this node goes down, or is, not by the cluster: PID 1 may pass that on."""
         seen = self._view.observed(provider)
         is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
@@ -102,7 +102,7 @@ class StopRequests:
         self._pending_starts = pending_starts
         self._restart_deps = restart_deps
         self._origin = StopOrigin(view, barriers.mirror_stops)
-        self._said = dict.fromkeys(map(hold_of, saved.committed_holds))
+        self._committed = dict.fromkeys(map(hold_of, saved.committed_holds))
         """Holds that wait with their wish in the log: said once more, it would undo a later start."""
         self._only_here: dict[UnitName, int] = {}
         """Units that stop here before their stop request is committed, with the revision it refers to."""
@@ -110,7 +110,7 @@ class StopRequests:
         self._replaced: dict[UnitName, Usec] = {}
         """Units whose requested stop job was replaced, with the deadline for the new job's gate request."""
         exclusive.share_replaced_stops(self._replaced)
-        self._asking: dict[int, tuple[UnitName, Usec]] = {}
+        self._committing: dict[int, tuple[UnitName, Usec]] = {}
         self._early: dict[int, tuple[HoldRequest, Usec, bool]] = {}
         """Questions that came before this agent knew the cluster or its own units.
 
@@ -122,16 +122,16 @@ class StopRequests:
     def deadline(self) -> Usec | None:
         """When the first one has been waited for long enough."""
         replaced = self._replaced
-        if not self._asking and not self._early and not replaced:
+        if not self._committing and not self._early and not replaced:
             return None
-        asking = [until for _, until in self._asking.values()]
-        return min((*asking, *replaced.values(), *(until for _, until, _ in self._early.values())))
+        committing = [until for _, until in self._committing.values()]
+        return min((*committing, *replaced.values(), *(until for _, until, _ in self._early.values())))
 
-    def ask(self, client: int, request: HoldRequest) -> None:
+    def handle(self, client: int, request: HoldRequest) -> None:
         """Take a hold's question."""
         is_ours = self._is_ours(request.unit) and not self._origin.is_before_ours(request)
         if self._view.can_classify_stops:
-            self._judge_stop(client, request, is_ours=is_ours)
+            self._classify(client, request, is_ours=is_ours)
         else:
             self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
 
@@ -140,27 +140,31 @@ class StopRequests:
         if self._early and self._view.can_classify_stops:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
-                self._judge_stop(client, request, is_ours=is_ours)
+                self._classify(client, request, is_ours=is_ours)
         for unit, revision in self._restarts.take_ended().items():
-            self._stop_without_question(unit, revision)
+            self._stop_without_hold(unit, revision)
         for unit, revision in self._pending_starts.take_ended():
             self._only_here[unit] = revision
-            self._commit(unit, revision, partial(self._pending_starts.said, unit))
+            self._commit(unit, revision, partial(self._pending_starts.finish_stop, unit))
         self._restart_deps.reconcile()
-        for hold in [hold for hold in self._said if self._is_over(hold)]:
-            del self._said[hold]
+        for hold in [hold for hold in self._committed if self._is_over(hold)]:
+            del self._committed[hold]
             self._saved.save(subject_of(hold), NO_HOLD)
         # What is left of the lease is for the stop itself.
-        self._let_go(
-            [client for client, (unit, _) in self._asking.items() if self._view.must_stop_for_lease(unit)]
+        self._stop_locally(
+            [
+                client
+                for client, (unit, _) in self._committing.items()
+                if self._view.must_stop_for_lease(unit)
+            ]
         )
 
-    def _stop_without_question(self, unit: UnitName, revision: int) -> None:
+    def _stop_without_hold(self, unit: UnitName, revision: int) -> None:
         """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
-        is_said = unit in self._only_here or any(name == unit for name, _ in self._asking.values())
-        if is_said:
+        is_requested = unit in self._only_here or any(name == unit for name, _ in self._committing.values())
+        if is_requested:
             return  # both jobs had come before its question
-        if not self._is_ours(unit) and self._is_said_here(unit):
+        if not self._is_ours(unit) and self._is_user_request(unit):
             self._only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
 
@@ -168,23 +172,23 @@ class StopRequests:
         seen = self._view.observed(hold)
         return self._view.are_units_read and seen.active != "deactivating" and not seen.is_unclear
 
-    def _judge_stop(self, client: int, request: HoldRequest, *, is_ours: bool) -> None:
+    def _classify(self, client: int, request: HoldRequest, *, is_ours: bool) -> None:
         unit = request.unit
         spec = self._view.spec(unit)
         if spec is None or not self._view.is_member:
             # Not annotated any more, or no cluster: nothing can depend on it elsewhere.
             self._barriers.raise_(unit, client)
             return
-        if (not request.job and self._view.observed(unit).is_gone) or self._undoes_nothing(request):
+        if (not request.job and self._view.observed(unit).is_gone) or self._is_finished_oneshot(request):
             # It ended by itself, and only its hold is cleared away: who could go on without it does so.
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         is_user_stop = request.job == "stop" and not request.is_masked and not is_ours
-        is_user_stop = is_user_stop and hold_of(unit) not in self._said
+        is_user_stop = is_user_stop and hold_of(unit) not in self._committed
         is_first = self._origin.is_first(request)
-        if is_user_stop and spec.is_exclusive and self._is_said_here(unit, is_first=is_first):
-            self._asking[client] = (unit, Usec(self._view.now + COMMIT_USEC))
-            self._commit(unit, self._view.row(unit).revision, self._answered(client, unit))
+        if is_user_stop and spec.is_exclusive and self._is_user_request(unit, is_first=is_first):
+            self._committing[client] = (unit, Usec(self._view.now + COMMIT_USEC))
+            self._commit(unit, self._view.row(unit).revision, self._on_commit(client, unit))
         else:
             if request.is_restart or self._start_check.is_stopped_by_a_dependency(unit):
                 self._exit_reporter.expect(unit)
@@ -192,7 +196,7 @@ class StopRequests:
                 self._restart_deps.note(request)
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
-    def _undoes_nothing(self, request: HoldRequest) -> bool:
+    def _is_finished_oneshot(self, request: HoldRequest) -> bool:
         """Whether it is the stop of an instance that stays done: who went down with it would come back."""
         view, row = self._view, self._view.row(request.unit)
         is_done = row.is_done and row.is_done_on(view.me) and view.observed(request.unit).is_still
@@ -205,20 +209,22 @@ class StopRequests:
         """
         self._pending_starts.job_dropped(unit)
         self._origin.job_dropped(unit)
-        is_said = hold_of(unit) in self._said or any(name == unit for name, _ in self._asking.values())
-        if is_said and not self._view.jobs.is_own_stop(unit):
+        is_requested = hold_of(unit) in self._committed or any(
+            name == unit for name, _ in self._committing.values()
+        )
+        if is_requested and not self._view.jobs.is_own_stop(unit):
             self._replaced[unit] = Usec(self._view.now + COMMIT_USEC)
-        is_told = self._exclusive.is_starting(unit) and self._view.observed(unit).is_still
+        is_reported = self._exclusive.is_starting(unit) and self._view.observed(unit).is_still
         grant, spec = self._view.grant(unit), self._view.spec(unit)
-        if is_late and grant is not None and spec is not None and spec.on_failure and not is_told:
-            told = UnitExited(unit=unit, node=self._view.me, epoch=grant.epoch, has_failed=True)
-            self._proposals.put(told, lambda _: None)
+        if is_late and grant is not None and spec is not None and spec.on_failure and not is_reported:
+            exited = UnitExited(unit=unit, node=self._view.me, epoch=grant.epoch, has_failed=True)
+            self._proposals.put(exited, lambda _: None)
 
     def _is_ours(self, unit: UnitName) -> bool:
         """Whether this node stops a unit of its own accord."""
         return self._view.jobs.is_own_stop(unit) or self._view.must_stop_for_lease(unit)
 
-    def _is_said_here(self, unit: UnitName, *, is_first: bool = False) -> bool:
+    def _is_user_request(self, unit: UnitName, *, is_first: bool = False) -> bool:
         """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown.
 
         ``is_first`` says that it had begun before the cluster did anything (engine.jobs.stop).
@@ -233,19 +239,19 @@ class StopRequests:
         is_moved = grant is not None and grant.is_revoked
         return is_first or not (is_moved or self._start_check.is_stopped_by_a_dependency(unit))
 
-    def _answered(self, client: int, unit: UnitName) -> Callable[[], None]:
-        def answered() -> None:
-            if self._asking.pop(client, None) is not None:
+    def _on_commit(self, client: int, unit: UnitName) -> Callable[[], None]:
+        def done() -> None:
+            if self._committing.pop(client, None) is not None:
                 self._barriers.raise_(unit, client)
 
-        return answered
+        return done
 
-    def _commit(self, unit: UnitName, revision: int, answered: Callable[[], None]) -> None:
+    def _commit(self, unit: UnitName, revision: int, done: Callable[[], None]) -> None:
         def settled(change: Change | None) -> None:
             if not self._is_over(hold_of(unit)):
-                self._said[hold_of(unit)] = None
+                self._committed[hold_of(unit)] = None
                 self._saved.save(unit, SavedHold(is_committed=True))
-            answered()
+            done()
             was_late = self._only_here.pop(unit, None) is not None
             if change is None or (change.refusal and (was_late or self._view.row(unit).is_wanted)):
                 why = change.refusal if change is not None else "no quorum for too long"
@@ -267,14 +273,16 @@ class StopRequests:
                 continue
             if self._view.are_units_read or self._view.must_stop_for_lease(request.unit):
                 del self._early[client]
-                self._judge_stop(client, request, is_ours=is_ours)
+                self._classify(client, request, is_ours=is_ours)
             else:  # what depends on it here is not known yet; PID 1 limits the wait
                 self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
-        self._let_go([client for client, (_, until) in self._asking.items() if until <= self._view.now])
+        self._stop_locally(
+            [client for client, (_, until) in self._committing.items() if until <= self._view.now]
+        )
 
-    def _let_go(self, clients: list[int]) -> None:
+    def _stop_locally(self, clients: list[int]) -> None:
         for client in clients:
-            unit, _ = self._asking.pop(client)
+            unit, _ = self._committing.pop(client)
             self._only_here[unit] = self._view.row(unit).revision
             text = f"Stopping '{unit}' on this node only: the log did not accept the wish in time."
             self._view.outbox.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
@@ -282,7 +290,7 @@ class StopRequests:
 
     def gone(self, client: int) -> None:
         """Note that a hold hung up: PID 1 stopped waiting, and stops the unit without its barrier."""
-        self._asking.pop(client, None)
+        self._committing.pop(client, None)
         self._early.pop(client, None)
         unit = self._barriers.abandon(client)
         if unit is not None and not self._view.observed(unit).is_gone:

@@ -41,54 +41,54 @@ class PendingStarts:
         self._controllers = controllers
         self._proposals = proposals
         self._saved = saved
-        self._later: dict[UnitName, Usec] = {}
+        self._start_at: dict[UnitName, Usec] = {}
         """When units get their targets, the earliest first."""
-        self._rising: dict[UnitName, SavedPendingTarget] = {}
+        self._starting: dict[UnitName, SavedPendingTarget] = {}
         """Targets that were asked for, with what they will stand for."""
-        self._refused: dict[UnitName, None] = {}
+        self._failed: dict[UnitName, None] = {}
         """Those of ``_later`` whose target did not come up."""
-        self._falling: dict[UnitName, None] = {}
-        self._heard: dict[UnitName, bool] = {}
+        self._stopping: dict[UnitName, None] = {}
+        self._user_stops: dict[UnitName, bool] = {}
         """Stops of exclusive units, and whether their wishes are on the way into the log."""
-        controllers.exclusive.defer_starts_of(self._heard)
+        controllers.exclusive.defer_starts_of(self._user_stops)
 
     @property
     def deadline(self) -> Usec | None:
         """When the first one has waited long enough."""
-        return next(iter(self._later.values()), None)
+        return next(iter(self._start_at.values()), None)
 
     def tick(self) -> None:
         """Start the targets of those that still wait."""
         while (first := self.deadline) is not None and first <= self._view.now:
-            unit = next(iter(self._later))
-            self._raise(unit, self._due(unit))
+            unit = next(iter(self._start_at))
+            self._start_target(unit, self._expected(unit))
 
     def reconcile(self, units: Iterable[UnitName]) -> None:
         """Hear of stops before the keeper starts these units, and keep their targets in line."""
         for unit in units if self._view.are_units_read else ():
-            if unit not in self._heard and not self._can_wait(unit):
-                self._look_at(unit)
+            if unit not in self._user_stops and not self._can_skip(unit):
+                self._reconcile_unit(unit)
 
-    def _can_wait(self, unit: UnitName) -> bool:
+    def _can_skip(self, unit: UnitName) -> bool:
         """Whether a unit has no target, and gets none now: so it is at nearly every look during a start."""
         view, target = self._view, pending_of(unit)
-        if unit in self._rising or unit in self._barriers.stopped_by or target in view.live_units:
+        if unit in self._starting or unit in self._barriers.stopped_by or target in view.live_units:
             return False
         if self._saved.pending_target(unit).is_active:
             return False
-        is_known = unit in self._later or unit in view.live_units
+        is_known = unit in self._start_at or unit in view.live_units
         return is_known or (view.is_exclusive(unit) and view.grant(unit) is None)
 
-    def _look_at(self, unit: UnitName) -> None:
+    def _reconcile_unit(self, unit: UnitName) -> None:
         view, target = self._view, pending_of(unit)
         is_kept = self._is_at_its_gate(unit)
         if self._proposals.proposed_state(unit) is not None or not (is_kept or self._is_untouched(unit)):
             self._forget(unit)
-        is_listening = self._saved.pending_target(unit).is_active
-        if is_listening and view.observed(target).is_gone:
-            self._hear(unit)
-        elif view.is_current and not (is_listening and is_kept):
-            self._follow(unit, self._due(unit))
+        has_target = self._saved.pending_target(unit).is_active
+        if has_target and view.observed(target).is_gone:
+            self._note_stop(unit)
+        elif view.is_current and not (has_target and is_kept):
+            self._follow(unit, self._expected(unit))
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a start was cancelled, of which there may have been no news."""
@@ -111,8 +111,8 @@ class PendingStarts:
 
     def _forget(self, unit: UnitName) -> None:
         """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""
-        if unit not in self._heard:
-            self._rising.pop(unit, None)
+        if unit not in self._user_stops:
+            self._starting.pop(unit, None)
             self._saved.save(unit, NO_PENDING_TARGET)
 
     def _is_untouched(self, unit: UnitName) -> bool:
@@ -121,7 +121,7 @@ class PendingStarts:
         is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
         return is_idle and unit in view.specs and seen.load != "masked" and not view.jobs.is_own_stop(unit)
 
-    def _due(self, unit: UnitName) -> SavedPendingTarget:
+    def _expected(self, unit: UnitName) -> SavedPendingTarget:
         """Return the word and the grant for which a unit waits here, if it does.
 
         A node that yields may have lost the unit to another one, where no stop on this one is to reach it.
@@ -130,59 +130,63 @@ class PendingStarts:
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
             return NO_PENDING_TARGET
         row, grant = view.row(unit), view.grant(unit)
-        is_due = self._controllers.of(unit).is_pending(unit)
-        if not is_due or view.jobs.is_being_started(unit):  # of hundreds of jobs PID 1 gets some much later
+        is_pending = self._controllers.of(unit).is_pending(unit)
+        if not is_pending or view.jobs.is_being_started(
+            unit
+        ):  # of hundreds of jobs PID 1 gets some much later
             return NO_PENDING_TARGET
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         return SavedPendingTarget(is_active=True, revision=row.revision, epoch=epoch)
 
-    def _follow(self, unit: UnitName, due: SavedPendingTarget) -> None:
+    def _follow(self, unit: UnitName, expected: SavedPendingTarget) -> None:
         view, target = self._view, pending_of(unit)
-        if due != self._rising.get(unit, self._saved.pending_target(unit)):
+        if expected != self._starting.get(unit, self._saved.pending_target(unit)):
             self._forget(unit)
-        if due == NO_PENDING_TARGET:
-            self._later.pop(unit, None)
-            self._refused.pop(unit, None)
-            self._lower(unit)
-        elif unit in self._rising:
+        if expected == NO_PENDING_TARGET:
+            self._start_at.pop(unit, None)
+            self._failed.pop(unit, None)
+            self._stop_target(unit)
+        elif unit in self._starting:
             if not view.jobs.is_being_started(target):
-                self._note_raised(unit)
-        elif self._saved.pending_target(unit).is_active or unit in self._refused:
+                self._note_started(unit)
+        elif self._saved.pending_target(unit).is_active or unit in self._failed:
             pass
         elif (
             unit in self._barriers.stopped_by or view.observed(target).is_up
         ) and not self._proposals.proposed_state(unit):
-            self._raise(unit, due)  # beside a wish it is forgotten at every look, and each job brings one
+            self._start_target(
+                unit, expected
+            )  # beside a wish it is forgotten at every look, and each job brings one
         else:
-            self._later.setdefault(unit, Usec(view.now + WAIT_USEC))
+            self._start_at.setdefault(unit, Usec(view.now + WAIT_USEC))
 
-    def _raise(self, unit: UnitName, due: SavedPendingTarget) -> None:
-        self._later.pop(unit, None)
-        self._refused.pop(unit, None)
-        if due != NO_PENDING_TARGET:
-            self._rising[unit] = due
-            self._falling.pop(unit, None)
+    def _start_target(self, unit: UnitName, expected: SavedPendingTarget) -> None:
+        self._start_at.pop(unit, None)
+        self._failed.pop(unit, None)
+        if expected != NO_PENDING_TARGET:
+            self._starting[unit] = expected
+            self._stopping.pop(unit, None)
             self._view.jobs.run("start", pending_of(unit))
 
-    def _note_raised(self, unit: UnitName) -> None:
-        due, target = self._rising.pop(unit), self._view.observed(pending_of(unit))
+    def _note_started(self, unit: UnitName) -> None:
+        expected, target = self._starting.pop(unit), self._view.observed(pending_of(unit))
         if target.is_up:
-            self._saved.save(unit, due)
+            self._saved.save(unit, expected)
         else:
-            self._later[unit], self._refused[unit] = Usec(self._view.now + WAIT_USEC), None
+            self._start_at[unit], self._failed[unit] = Usec(self._view.now + WAIT_USEC), None
 
-    def _lower(self, unit: UnitName) -> None:
+    def _stop_target(self, unit: UnitName) -> None:
         """Stop a target that stands for nothing, but not in the way of the unit's start."""
         target = self._view.observed(pending_of(unit))
         if not target.is_up:
-            self._falling.pop(unit, None)
-        elif unit not in self._falling and not self._view.jobs.is_being_started(unit):
-            self._falling[unit] = None
+            self._stopping.pop(unit, None)
+        elif unit not in self._stopping and not self._view.jobs.is_being_started(unit):
+            self._stopping[unit] = None
             self._view.jobs.run("stop", target.unit)
 
-    def _hear(self, unit: UnitName) -> None:
+    def _note_stop(self, unit: UnitName) -> None:
         if self._view.is_exclusive(unit):
-            self._heard[unit] = False
+            self._user_stops[unit] = False
             self._view.jobs.invalidate(unit)  # a start may have followed
             self._view.jobs.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
         elif self._view.is_current:
@@ -193,20 +197,20 @@ class PendingStarts:
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:
         """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
         view = self._view
-        for unit in [unit for unit, is_said in self._heard.items() if not is_said]:
+        for unit in [unit for unit, is_proposed in self._user_stops.items() if not is_proposed]:
             seen, was = view.observed(unit), self._saved.pending_target(unit)
             is_stopping = seen.job == "stop" or view.jobs.is_own_stop(unit)
             is_unread = view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN) or seen.is_unclear
             if not view.is_current or is_unread or is_stopping:
                 continue
-            if self._due(unit).epoch == was.epoch != EPOCH_NONE and view.observed(DRAIN).is_up:
-                self._heard[unit] = True
+            if self._expected(unit).epoch == was.epoch != EPOCH_NONE and view.observed(DRAIN).is_up:
+                self._user_stops[unit] = True
                 yield unit, was.revision
             else:
-                self.said(unit)
+                self.finish_stop(unit)
 
-    def said(self, unit: UnitName) -> None:
+    def finish_stop(self, unit: UnitName) -> None:
         """Note that there is no more to do about a stop."""
-        del self._heard[unit]
+        del self._user_stops[unit]
         self._forget(unit)
         self._view.outbox.enqueue([unit])

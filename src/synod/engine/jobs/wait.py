@@ -25,7 +25,7 @@ from synod.model.adoption import UNHEARD
 from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, barred
 
-NEWS_USEC: Final = Usec(500 * USEC_PER_MSEC)
+REPORT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """By when the log has heard of an instance that is up: its node gathers news for a fifth of that."""
 
 
@@ -37,59 +37,65 @@ class StopWait:
         self._readiness = readiness
         self._waiters = waiters
 
-    def news_until(self, unit: UnitName) -> Usec:
+    def grace_until(self, unit: UnitName) -> Usec:
         """Say by when the log will have heard of an instance that has only just come up."""
         row = self._view.row(unit)
         is_behind = any(row.observed.get(node) != "active" for node in self._readiness.holders(unit))
-        return Usec(self._view.now + NEWS_USEC) if is_behind and not self._view.is_exclusive(unit) else NEVER
+        return (
+            Usec(self._view.now + REPORT_USEC) if is_behind and not self._view.is_exclusive(unit) else NEVER
+        )
 
-    def reconcile_request(self, one: PendingCommand) -> None:
+    def reconcile_request(self, command: PendingCommand) -> None:
         """End the wait for a stop that is over, or that a later start has taken the place of."""
-        row, nodes = self._view.row(one.unit), self._view.state.nodes
-        left = self._left(row)
-        lost = [name for name in left if nodes[name].state in (NodeState.LOST, NodeState.FENCED)]
+        row, nodes = self._view.row(command.unit), self._view.state.nodes
+        remaining = self._remaining_nodes(row)
+        lost = [name for name in remaining if nodes[name].state in (NodeState.LOST, NodeState.FENCED)]
         if row.desired is Desired.STARTED:
-            self._end_overtaken(one, row)
-        elif left != lost or row.grants:
-            where = [*left, *(grant.node for grant in row.grants.values())]
-            self._waiters.show(one, f"{one.unit} is not down on {', '.join(where)} yet")
-        elif (user := self._user(one.unit)) is not None:
-            self._waiters.show(one, f"{user}, which needs {one.unit}, is not down yet")
-        elif self._readiness.is_up(one.unit) or self._view.now < one.news_until:
+            self._end_superseded(command, row)
+        elif remaining != lost or row.grants:
+            where = [*remaining, *(grant.node for grant in row.grants.values())]
+            self._waiters.show(command, f"{command.unit} is not down on {', '.join(where)} yet")
+        elif (dependent := self._running_dependent(command.unit)) is not None:
+            self._waiters.show(command, f"{dependent}, which needs {command.unit}, is not down yet")
+        elif self._readiness.is_up(command.unit) or self._view.now < command.grace_until:
             return
         elif lost:
-            cure = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
-            text = f"{one.unit} may still run on {', '.join(lost)}, from where nothing is heard; {cure}"
-            self._waiters.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
+            hint = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
+            text = f"{command.unit} may still run on {', '.join(lost)}, from where nothing is heard; {hint}"
+            self._waiters.end(command, ExitStatus.OUTCOME_UNKNOWN, text)
         else:
-            self._waiters.end(one, ExitStatus.SUCCESS, "")
+            self._waiters.end(command, ExitStatus.SUCCESS, "")
 
-    def _left(self, row: Row) -> list[NodeName]:
+    def _remaining_nodes(self, row: Row) -> list[NodeName]:
         """List the nodes on which an instance without a grant may run."""
         spec, nodes = row.spec, self._view.state.nodes
         if spec is None or spec.is_exclusive:
             return sorted(row.found)
         # A node may be lost before it has told of a start.
-        said = {name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST} | row.observed
-        alive = (name for name in sorted(said) if not row.has_ended_on(name))
-        return [name for name in alive if said[name] != UNHEARD or not barred(spec, nodes[name])]
+        states = {
+            name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST
+        } | row.observed
+        alive = (name for name in sorted(states) if not row.has_ended_on(name))
+        return [name for name in alive if states[name] != UNHEARD or not barred(spec, nodes[name])]
 
-    def _user(self, unit: UnitName) -> UnitName | None:
+    def _running_dependent(self, unit: UnitName) -> UnitName | None:
         """Name something that runs, needs a unit, and had run on after its end."""
         view = self._view
-        users = map(view.row, view.state.edges.needed_by.get(unit, ()))
-        held = (row for row in users if view.stopped_with(row.unit) == unit)
-        running = (row.unit for row in held if row.is_seen_up or "deactivating" in row.observed.values())
+        dependents = map(view.row, view.state.edges.needed_by.get(unit, ()))
+        stopped = (row for row in dependents if view.stopped_with(row.unit) == unit)
+        running = (row.unit for row in stopped if row.is_seen_up or "deactivating" in row.observed.values())
         return next(running, None)
 
-    def _end_overtaken(self, one: PendingCommand, row: Row) -> None:
-        is_new = all(grant.epoch >= one.revision for grant in row.grants.values())
-        if is_new and self._view.is_exclusive(one.unit):
-            return self._waiters.end(one, ExitStatus.SUCCESS, "")  # it was down in between
-        upholders = " or ".join(self._view.state.edges.upheld_by.get(one.unit, ()))
-        is_upheld = upholders and row.revision == one.revision  # by the very entry of the stop
+    def _end_superseded(self, command: PendingCommand, row: Row) -> None:
+        is_new = all(grant.epoch >= command.revision for grant in row.grants.values())
+        if is_new and self._view.is_exclusive(command.unit):
+            return self._waiters.end(command, ExitStatus.SUCCESS, "")  # it was down in between
+        upholders = " or ".join(self._view.state.edges.upheld_by.get(command.unit, ()))
+        is_upheld = upholders and row.revision == command.revision  # by the very entry of the stop
         why = f"{upholders} upholds it" if is_upheld else "it was started again"
-        return self._waiters.end(one, ExitStatus.FAILURE, f"the stop of {one.unit} was cancelled: {why}")
+        return self._waiters.end(
+            command, ExitStatus.FAILURE, f"the stop of {command.unit} was cancelled: {why}"
+        )
 
 
 class StartWait:
@@ -103,20 +109,20 @@ class StartWait:
         self._start_check = start_check
         self._waiters = waiters
 
-    def reconcile_request(self, one: PendingCommand, result: CheckResult) -> None:
+    def reconcile_request(self, command: PendingCommand, result: CheckResult) -> None:
         """End the wait for a start that is not hopeless, or say what it is for."""
-        row = self._view.row(one.unit)
+        row = self._view.row(command.unit)
         missing = self._missing(row)
         if missing and all(map(row.is_done_on, missing)):
-            self._waiters.end(one, ExitStatus.SUCCESS, _oneshot_results(row, missing))
-        elif self.is_over(one):
-            self._end(one, row, [name for name in missing if not row.is_done_on(name)])
+            self._waiters.end(command, ExitStatus.SUCCESS, _oneshot_results(row, missing))
+        elif self.is_over(command):
+            self._end(command, row, [name for name in missing if not row.is_done_on(name)])
         elif result.outlook is Outlook.WAITING:
-            self._waiters.show(one, result.text)
+            self._waiters.show(command, result.text)
         elif missing:
-            self._waiters.show(one, f"{one.unit} is not up on {', '.join(missing)} yet")
+            self._waiters.show(command, f"{command.unit} is not up on {', '.join(missing)} yet")
         else:
-            self._waiters.end(one, ExitStatus.SUCCESS, "")
+            self._waiters.end(command, ExitStatus.SUCCESS, "")
 
     def _missing(self, row: Row) -> list[NodeName]:
         """List the nodes without the instance that is wanted there; none for an exclusive unit."""
@@ -129,36 +135,40 @@ class StartWait:
             if nodes[name].may_be_granted and not barred(row.spec, nodes[name]) and name not in holders
         ]
 
-    def is_over(self, one: PendingRequest) -> bool:
+    def is_over(self, request: PendingRequest) -> bool:
         """Whether no further instance will come up. An end has to stand: it may be of the run before."""
-        row, now = self._view.row(one.unit), self._view.now
+        row, now = self._view.row(request.unit), self._view.now
         missing = self._missing(row)
         have_ended = (
             bool(missing)
             and all(map(row.has_ended_on, missing))
-            and self._start_check.blocker(one.unit) is None
-            and not self._start_check.has_conflict(one.unit)
+            and self._start_check.blocker(request.unit) is None
+            and not self._start_check.has_conflict(request.unit)
         )
-        return one.time_ended(now, have_ended=have_ended) >= FAILURE_USEC
+        return request.time_ended(now, have_ended=have_ended) >= FAILURE_USEC
 
-    def is_stalled(self, one: PendingRequest, result: CheckResult) -> bool:
+    def is_stalled(self, request: PendingRequest, result: CheckResult) -> bool:
         """Whether a provider has ended on all nodes without serving; that has to stand, too."""
-        is_own = result.stalled == one.unit and not isinstance(one, PendingAwait)  # it is about to start
+        is_own = result.stalled == request.unit and not isinstance(
+            request, PendingAwait
+        )  # it is about to start
         is_stalled = bool(result.stalled) and not is_own
-        return one.time_stalled(self._view.now, is_stalled=is_stalled) >= FAILURE_USEC
+        return request.time_stalled(self._view.now, is_stalled=is_stalled) >= FAILURE_USEC
 
-    def _end(self, one: PendingCommand, row: Row, missing: list[NodeName]) -> None:
+    def _end(self, command: PendingCommand, row: Row, missing: list[NodeName]) -> None:
         """Say what has become of the instances that are not up."""
         if failed := [name for name in missing if row.observed[name] == "failed"]:
-            text = f"{one.unit} has failed on {', '.join(failed)}; the journal there says why"
-            self._waiters.end(one, ExitStatus.FAILURE, text)
+            text = f"{command.unit} has failed on {', '.join(failed)}; the journal there says why"
+            self._waiters.end(command, ExitStatus.FAILURE, text)
         else:
-            text = f"{one.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
-            self._waiters.end(one, ExitStatus.OUTCOME_UNKNOWN, text)
+            text = (
+                f"{command.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
+            )
+            self._waiters.end(command, ExitStatus.OUTCOME_UNKNOWN, text)
 
 
 def _oneshot_results(row: Row, nodes: list[NodeName]) -> str:
     ran = ", ".join(name for name in nodes if not row.oneshot_results[name].was_skipped)
     skipped = ", ".join(name for name in nodes if row.oneshot_results[name].was_skipped)
-    told = (ran and f"ran, and has ended on {ran}", skipped and f"was skipped for a condition on {skipped}")
-    return f"{row.unit} {'; it '.join(filter(None, told))}"
+    parts = (ran and f"ran, and has ended on {ran}", skipped and f"was skipped for a condition on {skipped}")
+    return f"{row.unit} {'; it '.join(filter(None, parts))}"

@@ -31,55 +31,55 @@ class Waiters:
         self._gated: dict[UnitName, int] = {}
         """The number of waiting gates for each unit."""
         mirrors.share_waiters(self._awaited, self._gated)
-        self._refused: dict[UnitName, Usec] = {}
+        self._failed_at: dict[UnitName, Usec] = {}
         """When the last await of each provider has failed, if none has asked since."""
 
-    def enter(self, one: PendingRequest) -> None:
+    def enter(self, request: PendingRequest) -> None:
         """Let a client wait."""
-        self.waiting[one.client] = one
-        if isinstance(one, PendingAwait):
-            self._refused.pop(one.unit, None)
-            self._awaited[one.unit] = self._awaited.get(one.unit, 0) + 1
-            self._view.outbox.enqueue([one.unit])
-        elif isinstance(one, PendingGate):
-            self._gated[one.unit] = self._gated.get(one.unit, 0) + 1
+        self.waiting[request.client] = request
+        if isinstance(request, PendingAwait):
+            self._failed_at.pop(request.unit, None)
+            self._awaited[request.unit] = self._awaited.get(request.unit, 0) + 1
+            self._view.outbox.enqueue([request.unit])
+        elif isinstance(request, PendingGate):
+            self._gated[request.unit] = self._gated.get(request.unit, 0) + 1
 
-    def show(self, one: PendingRequest, text: str) -> None:
+    def show(self, request: PendingRequest, text: str) -> None:
         """Say what a client waits for, unless it was told something a moment ago."""
-        if one.update_status(text, self._view.now):
-            self._view.outbox.put(ShowStatus(client=one.client, text=text))
+        if request.update_status(text, self._view.now):
+            self._view.outbox.put(ShowStatus(client=request.client, text=text))
 
-    def end_away(self, one: PendingRequest, text: str) -> None:
+    def end_elsewhere(self, request: PendingRequest, text: str) -> None:
         """Answer a start that another node has made."""
-        if isinstance(one, PendingGate):
-            self._view.outbox.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, one.unit)
-            self._view.outbox.put(TurnAway(unit=one.unit, text=text, is_elsewhere=True))
-        self.end(one, ExitStatus.SUCCESS, text)
+        if isinstance(request, PendingGate):
+            self._view.outbox.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, request.unit)
+            self._view.outbox.put(TurnAway(unit=request.unit, text=text, is_elsewhere=True))
+        self.end(request, ExitStatus.SUCCESS, text)
 
-    def end(self, one: PendingRequest, status: ExitStatus, text: str) -> None:
+    def end(self, request: PendingRequest, status: ExitStatus, text: str) -> None:
         """Give a client that waits its answer."""
-        self._forget(one)
-        if status and not isinstance(one, PendingCommand):
-            self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, one.unit)
-        if status == ExitStatus.FAILURE and isinstance(one, PendingGate):
-            self._view.outbox.put(TurnAway(unit=one.unit, text=text))
-        self.reply(one.client, status, text)
-        if status and isinstance(one, PendingAwait):
-            self._end_dependents(one.unit, status, text)
+        self._forget(request)
+        if status and not isinstance(request, PendingCommand):
+            self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
+        if status == ExitStatus.FAILURE and isinstance(request, PendingGate):
+            self._view.outbox.put(TurnAway(unit=request.unit, text=text))
+        self.reply(request.client, status, text)
+        if status and isinstance(request, PendingAwait):
+            self._end_dependents(request.unit, status, text)
 
     def _end_dependents(self, provider: UnitName, status: ExitStatus, text: str) -> None:
         """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
-        self._refused[provider] = self._view.now
-        for one in list(self.waiting.values()):
-            if isinstance(one, PendingGate) and provider in self._fatal(one.unit):
-                self.end(one, status, f"{one.unit} requires {provider}: {text}")
+        self._failed_at[provider] = self._view.now
+        for gate in list(self.waiting.values()):
+            if isinstance(gate, PendingGate) and provider in self._required_awaits(gate.unit):
+                self.end(gate, status, f"{gate.unit} requires {provider}: {text}")
 
-    def has_lost_an_await(self, one: PendingGate) -> bool:
+    def has_failed_await(self, gate: PendingGate) -> bool:
         """Whether a start ends for an await that failed while the question of its gate was on its way."""
-        ends = map(self._refused.get, self._fatal(one.unit))
-        return any(end is not None and end + CANCEL_DELAY_USEC > one.asked_at for end in ends)
+        ends = map(self._failed_at.get, self._required_awaits(gate.unit))
+        return any(end is not None and end + CANCEL_DELAY_USEC > gate.received_at for end in ends)
 
-    def _fatal(self, unit: UnitName) -> tuple[UnitName, ...]:
+    def _required_awaits(self, unit: UnitName) -> tuple[UnitName, ...]:
         """Name the providers with whose awaits the start of a unit fails, by this node's drop-in."""
         spec = self._view.specs.get(unit)
         if spec is None:
@@ -88,20 +88,20 @@ class Waiters:
 
     def gone(self, client: int) -> bool:
         """Forget a client without an answer; its wish stays. Return whether it was waiting."""
-        one = self.waiting.get(client)
-        if one is not None:
-            self._forget(one)
-        return one is not None
+        request = self.waiting.get(client)
+        if request is not None:
+            self._forget(request)
+        return request is not None
 
-    def _forget(self, one: PendingRequest) -> None:
-        was_waiting = self.waiting.pop(one.client, None) is not None
-        if isinstance(one, PendingGate):
-            self._resumption.forget(one)
+    def _forget(self, request: PendingRequest) -> None:
+        was_waiting = self.waiting.pop(request.client, None) is not None
+        if isinstance(request, PendingGate):
+            self._resumption.forget(request)
             if was_waiting:
-                _count_down(self._gated, one.unit)
-        elif isinstance(one, PendingAwait) and was_waiting:
-            _count_down(self._awaited, one.unit)
-            self._view.outbox.enqueue([one.unit])
+                _count_down(self._gated, request.unit)
+        elif isinstance(request, PendingAwait) and was_waiting:
+            _count_down(self._awaited, request.unit)
+            self._view.outbox.enqueue([request.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:
         """Answer a client, whether it has waited or not."""
