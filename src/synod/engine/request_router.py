@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The front desk: each request of a local client to the part that answers it."""
+"""Routes each request of a local client to the component that replies to it."""
 
 from collections.abc import Callable
 from typing import Final, assert_never
@@ -69,7 +69,7 @@ TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 
 
 class RequestRouter:
-    """Takes requests; answers at once what is impossible."""
+    """Routes requests, and refuses impossible ones at once."""
 
     def __init__(
         self,
@@ -98,9 +98,9 @@ class RequestRouter:
         self._is_following = is_following
         """Whether a node has the log, or had it a moment ago."""
         self._confirming: dict[int, ConfirmOff] = {}
-        """Words that make this node's majority, and are committed once it has one."""
+        """confirm-off requests that give this node a majority. They are committed once it has one."""
         self._admitting: dict[int, tuple[Admit, Usec]] = {}
-        """Nodes that want a name that the log has not let go yet, and until when they may wait."""
+        """Joining nodes whose name is still that of a log member, with the deadline of each request."""
 
     def handle(self, client: int, request: Request) -> None:
         """Take one request; exactly one Reply follows, now or later."""
@@ -177,9 +177,9 @@ class RequestRouter:
                 self._handle_unit(client, request)
 
     def _admit(self) -> None:
-        """Let those join whose names are free.
+        """Admit the joining nodes whose names are available.
 
-        The leader would take a new disk under an old name for that of the voter that was removed.
+        The leader would mistake a new disk under an old name for the disk of the removed voter.
         """
         for client, (request, until) in list(self._admitting.items()):
             is_available = request.node in self._view.state.nodes or not self._is_following(request.node)
@@ -218,7 +218,7 @@ class RequestRouter:
                 assert_never(request)
 
     def _move(self, client: int, request: MoveTo) -> None:
-        """Send a unit to a node that may run it now: nobody expects that it goes there some day."""
+        """Move a unit only to a node that may run it now. A user does not expect a delayed move."""
         row = self._view.row(request.unit)
         is_another_try = row.is_given_up_on(request.node) or row.grant_on(request.node) is not None
         obstacle = (
@@ -252,7 +252,7 @@ class RequestRouter:
             self._commit(client, RemoveNode(node=request.node))
 
     def _confirm_off(self, client: int, request: ConfirmOff) -> None:
-        """Take an administrator's word for a proof, unless the machine itself says otherwise."""
+        """Accept an administrator's confirmation as proof of fencing, unless the node is still connected."""
         view, name = self._view, request.node
         row = view.state.nodes.get(name)
         if row is None:
@@ -267,7 +267,7 @@ class RequestRouter:
             self._commit(client, command)
 
     def reconcile(self) -> None:
-        """Go on with what had to wait: for a majority, for a node's loss, for a name, or for an answer."""
+        """Continue the requests that wait for a majority, a node's loss, a name, or a remote job."""
         self._remote_jobs.reconcile()
         self._admit()
         for client, request in list(self._confirming.items()):
@@ -300,7 +300,7 @@ class RequestRouter:
 def _command_for(
     request: AttributeRequest | TicketRequest | PauseAll | PropertyRequest | MoveLog,
 ) -> Command:
-    """Return what is said to the log when it is for the log to judge."""
+    """Return the command for a request that is validated only when its entry is applied."""
     match request:
         case AttributeRequest():
             return SetAttribute(node=request.node, name=request.name, value=request.value)

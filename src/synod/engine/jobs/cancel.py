@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts that PID 1 calls off after their gates have said the wish: it is taken back with them.
+"""Handles start jobs that are canceled after their gate has made its request.
 
-Gates whose start is gone: they stay for a moment, for the next one.
+``Cancellations`` reverts the request in the log if a user has canceled the job.
 
-PID 1 gives a new start the gate that is still running. If that has its answer already, nobody hears of the
-start: it is skipped, and systemctl says that it went well. No answer can rule that out. But the next line of
-a script comes just when the agent has learnt of the last one, so the answer is not given then.
+``LingeringGates`` delays the reply to a gate whose job is gone. PID 1 attaches a new start job to a gate
+that is still running. If that gate already has its reply, the agent never learns of the new start: PID 1
+skips the unit, and systemctl reports success. The race cannot be excluded, but it is most likely right after
+the cancellation, when a script runs its next command. So the gate gets no reply at that moment.
 """
 
 from collections.abc import Callable, Container
@@ -26,13 +27,13 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.model.commands import Desired, SetDesired
 
 NO_START: Final = ("", "stop")
-"""Types of a unit's job by which nobody waits for its gate."""
+"""Job types of a unit for which no start waits for its gate."""
 LINGER_USEC: Final = Usec(350 * USEC_PER_MSEC)
-"""Longer than the next command takes, and no time that a script would sleep."""
+"""Longer than a script needs for its next command, and not a duration that scripts commonly sleep."""
 
 
 class Cancellations:
-    """Tells a start that somebody has ended from one that the cluster has."""
+    """Distinguishes a start job that a user has canceled from a job that the cluster has ended."""
 
     def __init__(
         self, view: NodeView, start_check: StartCheck, exclusive: ExclusiveController, proposals: Proposals
@@ -42,7 +43,7 @@ class Cancellations:
         self._exclusive = exclusive
         self._proposals = proposals
         self._followed: dict[UnitName, PendingGate] = {}
-        """Gates that wait with a wish of their own: for a start that is gone the keeper makes no other."""
+        """Waiting gates whose job is followed. The controller must not replace a canceled start."""
         self._passed: dict[UnitName, PendingGate] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
@@ -52,23 +53,23 @@ class Cancellations:
         view.share_past_gate(self._passed)
 
     def passed(self, gate: PendingGate) -> None:
-        """Note that a gate was answered: until its unit has begun, the start may still be called off."""
+        """Note that a gate was passed. The start can still be canceled until the unit is activating."""
         self._passed[gate.unit] = gate
         self._settle(gate.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Note that a job was dropped; one that finds the gate closed again ends like any other."""
+        """Note that PID 1 dropped a job. A start that found the gate closed again is not a cancellation."""
         if unit in self._passed:
             self._dropped[unit] = self._exclusive.is_open(unit)
         if unit in self._followed or unit in self._passed:
             self._view.jobs.invalidate(unit)
 
     def is_rechecking(self, gate: PendingGate) -> bool:
-        """Whether the start of a gate that waits may be gone: PID 1 is being asked."""
+        """Whether the job of a waiting gate may be gone, and the unit is being read again."""
         return gate.unit in self._followed and self._view.jobs.is_stale(gate.unit)
 
     def reconcile(self, waiting: Container[int]) -> None:
-        """Follow the starts that have passed their gates; ``waiting`` are the clients that have not."""
+        """Follow the starts that have passed their gates. ``waiting`` holds the clients without a reply."""
         for unit in [unit for unit, gate in self._followed.items() if gate.client not in waiting]:
             self._unfollow(unit)
         for unit, gate in list(self._passed.items()):
@@ -78,7 +79,7 @@ class Cancellations:
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
-        """Let the keeper go on; a start that never began looks like one that a condition has skipped."""
+        """Let the controller start the unit again. A start that never began looks like a skipped start."""
         if self._dropped.pop(unit, None) is None:
             return
         seen = self._view.observed(unit)
@@ -87,7 +88,10 @@ class Cancellations:
         self._view.outbox.enqueue([unit])
 
     def _revert_if_canceled(self, gate: PendingGate) -> bool:
-        """Take a wish back if its start had not begun, else that is a stop (restart.py); say if so."""
+        """Revert the request if the unit had not begun to start, and return whether it was canceled.
+
+        If the unit had begun, the cancellation is a stop (engine.jobs.restart).
+        """
         unit, seen = gate.unit, self._view.observed(gate.unit)
         if self._is_gone(gate, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
             self.revert(gate)
@@ -97,7 +101,7 @@ class Cancellations:
         return False
 
     def is_canceled(self, gate: PendingGate) -> bool:
-        """Whether the start of a unit that waits here is gone: stopped, cancelled, or too slow for PID 1."""
+        """Whether the start job of a waiting gate is gone: replaced by a stop, canceled, or timed out."""
         unit = gate.unit
         is_past = self._exclusive.is_open(unit) and not self._view.observed(unit).is_still
         is_gone = self._is_gone(gate, is_past=is_past or self._exclusive.is_starting(unit))
@@ -113,13 +117,13 @@ class Cancellations:
             self._view.outbox.enqueue([unit])
 
     def _is_gone(self, gate: PendingGate, *, is_past: bool) -> bool:
-        """Follow a start from its question on; the answer waits until there is a wish to take back.
+        """Advance the gate's ``JobState``; return whether the job was canceled and can be reverted now.
 
-        ``is_past`` says that the unit may have begun: then it ends as any other does.
+        ``is_past`` says that the unit may have begun to start. The end of its job is then no cancellation.
         """
         view, seen = self._view, self._view.observed(gate.unit)
         is_committed = gate.state is RequestState.COMMITTED
-        # A claim needs no wish, but without its start there is none, and the gate would never open.
+        # A claim needs no entry, but it ends with its start job, and then the gate would never open.
         if is_committed and gate.revision == 0 and not is_contested(view, gate.unit):
             _ignore_job(gate)
             return False
@@ -162,9 +166,9 @@ class Cancellations:
         return gate.job_state is JobState.CANCELED and is_log_ready
 
     def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
-        """Whether a start that was there at ``since``, and ends now, does so by nobody's word.
+        """Whether a start job that existed at ``since`` and ends now does so without a user's request.
 
-        The want of a lease is no such cause: what waits at its gate goes on waiting.
+        A missing lease is not such a cause: a start at its gate keeps waiting.
         """
         view = self._view
         is_ours = view.jobs.is_own_stop(unit) or self._start_check.stops_with_provider(unit, since=since)
@@ -172,12 +176,12 @@ class Cancellations:
         return is_ours or is_departing or unit not in view.specs
 
     def revert(self, gate: PendingGate) -> None:
-        """Take back the wish of a start that was called off before it began, unless others have it too."""
+        """Revert the request of a canceled start, unless the unit's last entry is from another request."""
         if self._is_own_request(gate.unit, gate.revision):
             self._propose_stop(gate.unit, lambda _: None)
 
     def revert_without_gate(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
-        """Do the same for a start that has ended while its gate had no agent; ``done`` follows anyway."""
+        """Do the same for a start that ended while no agent was running. ``done`` is always called."""
         is_canceled = self._view.observed(unit).is_gone and not self.has_other_cause(unit)
         if is_canceled and self._is_own_request(unit, revision):
             self._propose_stop(unit, done)
@@ -191,13 +195,13 @@ class Cancellations:
 
     def _propose_stop(self, unit: UnitName, done: Callable[[UnitName], None]) -> None:
         def settled(_: object) -> None:
-            self._view.outbox.enqueue([unit])  # refused, it lets the gate open again
+            self._view.outbox.enqueue([unit])  # if the stop was refused, the gate may open again
             done(unit)
 
         me, revision = self._view.me, self._view.row(unit).revision
         stop = SetDesired(unit=unit, desired=Desired.STOPPED, node=me, revision=revision, is_canceled=True)
         self._proposals.put(stop, settled)
-        self._view.outbox.enqueue([unit])  # a gate that is open is closed
+        self._view.outbox.enqueue([unit])  # close the gate if it is open
 
 
 def _ignore_job(gate: PendingGate) -> None:
@@ -215,7 +219,7 @@ class _LingeringGate:
 
 
 class LingeringGates:
-    """The gates that wait for nothing but a start."""
+    """Gates whose start job is gone, kept for LINGER_USEC in case a new start joins them."""
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
@@ -223,7 +227,7 @@ class LingeringGates:
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first of them has stayed long enough."""
+        """When the first gate has lingered long enough."""
         if not self._lingering_gates:
             return None
         return min(
@@ -231,15 +235,15 @@ class LingeringGates:
         )
 
     def keep(self, client: int, unit: UnitName, text: str) -> None:
-        """Put off the answer to a gate."""
+        """Delay the reply to a gate."""
         self._lingering_gates[client] = _LingeringGate(unit, text, Usec(self._view.now + LINGER_USEC))
 
     def gone(self, client: int) -> None:
-        """Forget a client that hung up."""
+        """Forget a client that has disconnected."""
         self._lingering_gates.pop(client, None)
 
     def reconcile(self) -> dict[int, GateRequest]:
-        """Answer those that nobody has joined; return the questions of the others, which are new ones."""
+        """Reply to the gates that no start has joined. Return new requests for the others, by client."""
         view, joined = self._view, dict[int, GateRequest]()
         for client, gate in list(self._lingering_gates.items()):
             seen = view.observed(gate.unit)
@@ -249,7 +253,7 @@ class LingeringGates:
             elif gate.unit in view.open_gates or (gate.is_rechecked and not view.jobs.is_stale(gate.unit)):
                 del self._lingering_gates[client]
                 view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS, text=gate.text))
-            elif not gate.is_rechecked and gate.until <= view.now:  # news of a start are put off
+            elif not gate.is_rechecked and gate.until <= view.now:  # start updates are delayed
                 gate.is_rechecked = True
                 view.jobs.invalidate(gate.unit)
         return joined

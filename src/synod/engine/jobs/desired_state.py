@@ -1,15 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The wish behind a client's question (safety rule 6.1): whether the log needs it, and when it is said.
+"""Decides whether a request changes the desired state, and when to propose the change (safety rule 6.1).
 
-Starts that need no wish by what this node has heard of the log, which may be of a moment ago.
+``DesiredStateProposer`` decides from this node's copy of the state, which may be old: another node may
+already have committed a stop. ``UnloggedStarts`` therefore proposes an empty entry after each start that
+seems to need no entry, and checks the start again when that entry is applied. Proposing the start itself
+would be wrong, because it could be committed long after the reply and undo a later stop.
 
-A stop may be over, and answered, before this node hears of it. So an empty entry is sent after such a start:
-what comes before that in the log counts as said before the start, as it would with a wish. A wish in its
-place would do harm: it may be committed when the start has long been answered, and undo a later stop.
-
-What the boot of this node asked for: a wish only where the log has none (safety rule 6.3).
-
-The time of grace of a start that looks hopeless: what it lacks may be on its way into the log.
+``GracePeriod`` delays the failure of a start while reports about its unit may still be on their way.
+``BootRequests`` proposes the starts of the boot, only for units without a desired state (safety rule 6.3).
 """
 
 from collections.abc import Callable, Container, Iterable, Sequence
@@ -43,15 +41,16 @@ from synod.model.tickets import lack
 from synod.model.transaction import Transaction, holder, pulled_in
 
 HEARTBEAT_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""A peer whose stream is still there after so long has been heard meanwhile."""
+"""A peer that is still connected after this time has sent a message in the meantime."""
 GRACE_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a unit that is new to the log is not given up: the first instance of a template is reported by
-one node, and by the others when they have heard of it.
+"""How long the start of a unit that is new to the log does not fail.
+
+One node reports the first instance of a template; the others report it after they have applied that entry.
 """
 COLOCATION_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""How long a start waits for that of a unit it is colocated with: both may be in one transaction."""
+"""How long a start waits for the start of a colocated unit, which may be in the same transaction."""
 AT_BOOT_USEC: Final = Usec(600 * USEC_PER_SEC)
-"""How long the wish of a boot is repeated: a quorum may boot slower than this node."""
+"""How long a start request of the boot is retried: the other voters may boot more slowly than this node."""
 
 
 @dataclass(slots=True)
@@ -59,12 +58,12 @@ class _UnloggedStart:
     request: PendingRequest
     units: list[UnitName]
     applied: int
-    """The last entry by which they need no wish."""
+    """The last log index at which the units were found to need no entry."""
     proposal: int = 0
 
 
 class UnloggedStarts:
-    """Follows each such start until its node has caught up."""
+    """Follows the starts that seemed to need no entry, until this node has caught up with the log."""
 
     def __init__(
         self,
@@ -73,7 +72,7 @@ class UnloggedStarts:
         needs_entry: Callable[[UnitName], bool],
         decided: Callable[[PendingRequest, bool], None],
     ) -> None:
-        """``decided`` is told, once, whether a start needs its wish after all."""
+        """``decided`` is called once for a start, with whether it needs an entry after all."""
         self._view = view
         self._proposals = proposals
         self._needs_entry = needs_entry
@@ -81,17 +80,20 @@ class UnloggedStarts:
         self._starts: dict[int, _UnloggedStart] = {}
 
     def enter(self, request: PendingRequest, units: list[UnitName]) -> None:
-        """Note that no wish was said for units."""
+        """Note that a request has proposed no entry for these units."""
         if units:
             self._starts[request.client] = _UnloggedStart(request, units, self._view.state.applied)
 
     def is_unconfirmed(self, request: PendingRequest, *, is_confirmed: bool) -> bool:
-        """Whether it is old news, perhaps, that a unit runs; without a quorum its node's word will do."""
+        """Whether this node may wrongly believe that the unit runs.
+
+        Without a quorum it is enough that the unit's node confirms it (``is_confirmed``).
+        """
         is_trusted = is_confirmed and request.received_at + HEARTBEAT_USEC <= self._view.now
         return request.client in self._starts and not is_trusted
 
     def check(self, request: PendingRequest) -> None:
-        """Look at a start before its verdict."""
+        """Check a request again if more entries have been applied. Call this before the start check."""
         start = self._starts.get(request.client)
         if start is None:
             return
@@ -104,7 +106,7 @@ class UnloggedStarts:
                 self._decide(start, is_needed=True)
 
     def reconcile(self, waiting: Container[int]) -> None:
-        """Send the entries; a start that was answered at once costs none."""
+        """Propose the empty entries. A start that got its reply at once needs none."""
         for start in list(self._starts.values()):
             if start.request.client not in waiting:
                 self._forget(start)
@@ -112,13 +114,13 @@ class UnloggedStarts:
                 self._send(start)
 
     def _is_stopped_here(self, start: _UnloggedStart) -> bool:
-        """Whether a stop is known to be the later word, in whatever order the two reach the log."""
+        """Whether this node has proposed a stop since. That stop wins, whatever the order in the log."""
         rows = self._view.state.rows
         reached = (name for unit in start.units if unit in rows for name in pulled_in(rows, unit))
         return any(self._proposals.proposed_state(name) is Desired.STOPPED for name in reached)
 
     def _still_exists(self, request: PendingRequest) -> bool:
-        """Whether a start is still there: a gate outlives one that is cancelled."""
+        """Whether the start still exists: a gate keeps running after its start job is canceled."""
         return not isinstance(request, PendingGate) or bool(self._view.observed(request.unit).job)
 
     def _send(self, start: _UnloggedStart) -> None:
@@ -144,12 +146,12 @@ class UnloggedStarts:
 
 
 class GracePeriod:
-    """Knows which units are new."""
+    """Tracks the units that are new to the log."""
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
         self._added_at: dict[UnitName, Usec] = {}
-        """When units came into the log that were not in it when this node began to follow it."""
+        """When each unit was added to the log; NEVER for units from before this agent's registration."""
 
     def note_entry(self, unit: UnitName) -> None:
         """Note that an entry of the log named a unit."""
@@ -159,7 +161,7 @@ class GracePeriod:
             self._added_at.pop(unit, None)
 
     def until(self, unit: UnitName) -> Usec:
-        """Say until when other nodes may still report a unit."""
+        """Return the time until which other nodes may still report the unit, or NEVER."""
         if not self._view.row(unit).reports:
             return Usec(self._view.now + GRACE_USEC)
         added_at = self._added_at.get(unit, NEVER)
@@ -172,7 +174,7 @@ class GracePeriod:
 
 
 class DesiredStateProposer:
-    """Brings wishes into the log; a request is COMMITTED when its entries are applied."""
+    """Proposes the entries that a request needs, and takes it from NEW to COMMITTED."""
 
     def __init__(
         self,
@@ -194,7 +196,7 @@ class DesiredStateProposer:
         self.unlogged_starts: Final = UnloggedStarts(view, proposals, self._needs_entry, self._caught_up)
 
     def begin(self, request: PendingRequest) -> None:
-        """Say the wish of a client now, or put it off."""
+        """Propose or defer the entries of a request in state NEW."""
         if isinstance(request, PendingAwait) and self._is_left_out(request.unit):
             text = f"{request.unit} is left out: the same start starts a unit that conflicts with it"
             self._waiters.end(request, ExitStatus.FAILURE, text)
@@ -206,7 +208,7 @@ class DesiredStateProposer:
             self._submit(request)
 
     def _is_left_out(self, provider: UnitName) -> bool:
-        """Whether no unit of this node would start a provider; an await does not say whose it is."""
+        """Whether all local dependents leave the provider out. An await does not name its dependent."""
         view = self._view
         users = [name for name in view.state.edges.named_by.get(provider, ()) if name in view.specs]
         return bool(users) and all(self._leaves_out(name, provider) for name in users)
@@ -216,32 +218,31 @@ class DesiredStateProposer:
         return Transaction(state.rows, state.edges, state.applied).leaves_out(unit, provider)
 
     def break_tie(self, gate: PendingGate) -> None:
-        """Let the log decide between two claims: the later word counts."""
+        """Let the log decide between two conflicting starts: the later entry wins."""
         gate.advance(RequestInput.ENTRY_NEEDED)
         self._propose(gate, [gate.unit], Desired.STARTED)
 
     def reconcile_request(self, request: PendingRequest) -> None:
-        """Say the wish of a client that waits, if it has turned out to be needed."""
+        """Propose the entries of a pending request if they are needed now."""
         self.unlogged_starts.check(request)
         if request.state is RequestState.DEFERRED:
             self._submit_deferred(request)
 
     def _submit_deferred(self, request: PendingRequest) -> None:
-        """Say a wish that was put off, if the reason for that is gone or its time is up."""
+        """Continue with a deferred request if the reason for the delay is gone or the delay is over."""
         is_over = request.propose_at <= self._view.now
         if not isinstance(request, PendingAwait):
             if is_over or not self._is_log_behind(request):
                 self._submit(request)
-        elif is_over or (
-            self._view.is_current and not self._needs_entry(request.unit)
-        ):  # a gate has said it
+        elif is_over or (self._view.is_current and not self._needs_entry(request.unit)):
+            # A gate may have proposed the provider's start in the meantime.
             if self._stale_awaits.is_requested(request.unit, request.received_at):
                 request.advance(RequestInput.NO_ENTRY_NEEDED)
             else:
                 self._submit(request)
 
     def _is_log_behind(self, request: PendingRequest) -> bool:
-        """Whether the log would refuse a start for a Requisite= that was just started, without a word."""
+        """Whether the log would refuse the start because it does not show yet that a Requisite= is up."""
         is_stop = isinstance(request, PendingCommand) and request.desired is Desired.STOPPED
         spec = None if is_stop else self._view.spec(request.unit)
         rows = map(self._view.row, spec.requisite if spec is not None else ())
@@ -284,9 +285,7 @@ class DesiredStateProposer:
         self.unlogged_starts.enter(request, [name for name in units if name not in request.proposed_units])
         if needed:
             self._propose(request, list(needed), Desired.STARTED)
-        elif isinstance(
-            request, PendingCommand
-        ):  # synodctl reports success only if the log has confirmed it
+        elif isinstance(request, PendingCommand):  # synodctl reports success only after the log confirms it
             request.advance(RequestInput.CONFIRM)
         else:
             request.advance(RequestInput.NO_ENTRY_NEEDED)
@@ -301,7 +300,7 @@ class DesiredStateProposer:
             self._note_committed(request, RequestInput.NO_ENTRY_NEEDED)
 
     def _needs_entry(self, unit: UnitName) -> bool:
-        """Whether saying "start" would change anything."""
+        """Whether a start entry for the unit would change anything."""
         rows = self._view.state.rows
         if unit not in rows or rows[unit].spec is None:
             return True
@@ -325,7 +324,7 @@ class DesiredStateProposer:
         return False
 
     def _lacking(self, spec: UnitSpec) -> list[UnitName]:
-        """Name what runs everywhere and is up, but not as often, or not where, a unit needs it."""
+        """List the per-node providers that lack the instances that the unit needs, by number or by node."""
         view, is_unplaced = self._view, spec.is_exclusive and not self._view.row(spec.unit).grants
         named = (*(share.unit for share in spec.shares), *spec.colocate_with)
         per_node = (name for name in named if name in spec.pulled_in and not view.is_exclusive(name))
@@ -360,27 +359,27 @@ class DesiredStateProposer:
             self._proposals.put(set_desired, settled, timeout_usec=Usec(request.deadline - self._view.now))
 
     def _note_committed(self, request: PendingRequest, cause: RequestInput) -> None:
-        """Note that the log has all of a wish; synodctl without --wait waits for no more."""
+        """Make a request COMMITTED. That ends a synodctl command without --wait."""
         request.advance(cause)
         if isinstance(request, PendingCommand) and not request.is_waiting:
             self._waiters.end(request, ExitStatus.SUCCESS, "")
 
 
 class BootRequests:
-    """Units that the boot asked for before the cluster could say whether they need a wish."""
+    """Units whose start the boot requested before this node knew their desired state."""
 
     def __init__(self, view: NodeView, proposals: Proposals, remaining: Iterable[UnitName]) -> None:
-        """``left``: what the boot had asked of an earlier agent."""
+        """``left`` lists the units that the boot requested from the previous agent."""
         self._view = view
         self._proposals = proposals
         self._units = dict.fromkeys(remaining)
 
     def add(self, unit: UnitName) -> None:
-        """Note that the boot asked for a unit."""
+        """Note that the boot has requested a unit."""
         self._units[unit] = None
 
     def reconcile(self) -> None:
-        """Say what the boot asked for, once it is known which units need a wish and which have one."""
+        """Once the state is current, propose the start of each exclusive unit that has no desired state."""
         for unit in list(self._units):
             row = self._view.row(unit)
             if row.spec is None or not self._view.is_current:

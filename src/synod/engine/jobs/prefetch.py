@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The herald: while a gate's process begins, its start is planned, and providers are loaded where they go.
+"""Plans a start while the gate's process is being spawned, and has other nodes load the providers.
 
-PID 1 takes several milliseconds for that process, and that of another node as long to load a unit. A job
-that was queued is no wish (safety rule 6.1), and may not even be a start: nothing that is done for it starts
-anything, or reaches the log.
+PID 1 needs several milliseconds to spawn that process, and about as long to load a unit. A queued job is not
+a start request (safety rule 6.1) and may not even be a start job, so prefetching starts no unit and proposes
+no entry.
 """
 
 from synod.base.ids import UnitName
@@ -15,16 +15,16 @@ from synod.planner.units.plan import start_with_grants
 
 
 class Prefetch:
-    """Tells others what they are likely to start, and hears that of them."""
+    """Sends and receives hints about units that are likely to start."""
 
     def __init__(self, view: NodeView) -> None:
         self._view = view
         self._planned: SetDesired | None = None
         self._planned_at = 0
-        """The entry after which that was planned."""
+        """The applied log index on which that plan is based."""
 
     def gate_queued(self, unit: UnitName) -> None:
-        """Note that PID 1 has a job for the gate of a unit; of many in one transaction the first counts."""
+        """Send hints when PID 1 has queued a job for a unit's gate, at most once for each applied index."""
         view, row = self._view, self._view.row(unit)
         if view.is_current and not row.grants and self._planned_at != view.state.applied:
             for grant in self.start_command(unit).grants:
@@ -32,7 +32,7 @@ class Prefetch:
                     view.outbox.send(grant.node, PrefetchHint(unit=grant.unit))
 
     def start_command(self, unit: UnitName) -> SetDesired:
-        """Return this node's wish that a unit starts, with the grants that follow from it now."""
+        """Return the command that starts a unit, with the grants that follow from the current state."""
         state = self._view.state
         if self._planned is None or (self._planned.unit, self._planned_at) != (unit, state.applied):
             self._planned, self._planned_at = (

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Restarts of this node's units, from the job's first half to the end of its second.
+"""Follows restart jobs of this node's units through their stop half and their start half.
 
-The hold asks once, for the restart. A stop that takes the place of that job asks nobody, and the gate of the
-second half asks long after the command: neither could be told for what it is without this. Nor does
-a stop ask that takes the place of a start: the hold comes up only after its unit.
+The hold makes one request, for the restart. A stop job that replaces the restart makes no request, and the
+gate of the start half makes its request long after the command. Both can only be classified by following the
+job. A stop job that replaces a start makes no request either, because the hold starts after its unit.
 
-A shutdown cancels the job in the same way, and the agent may hear of it later. To take that for a stop would
-keep the unit from being taken over; so PID 1 is asked first, for the drain gets its job at the same moment.
+A shutdown cancels the job in the same way, and the agent may learn of the shutdown later. Treating that as a
+stop would prevent the takeover. So the agent first reads synod-drain, which gets its job at the same time.
 """
 
 from synod.base.ids import UnitName
@@ -40,13 +40,13 @@ class Restarts:
         self._proposals = proposals
         self._begun: dict[UnitName, Usec] = {}
         self._pulling: dict[UnitName, int] = {}
-        """Those that were typed while something that they require was down, with the last entry then."""
+        """Restarts that began while a required unit was down, with the applied log index at that time."""
         self._unchecked: dict[UnitName, None] = {}
-        """Those that this agent has found under way, before it knew the log."""
+        """Restarts that this agent found in progress before its state was current."""
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
-        """Those that were cancelled, until PID 1 has been read: when they began, and the last word then.
+        """Canceled jobs, until the unit is read again: when each began, and the unit's revision.
 
-        Of a start there may have been no news: it began NEVER.
+        The time is NEVER for a start job, which the agent may not have seen.
         """
         exclusive.defer_starts_of(self._dropped)
         self._unprepared: dict[UnitName, None] = {}
@@ -75,27 +75,27 @@ class Restarts:
                 self._pulling[unit] = 0  # any stop may be later than the restart
 
     def _requires_an_ended_unit(self, unit: UnitName) -> bool:
-        """Whether the log says so; a new agent may not have heard yet of providers that are up."""
+        """Decide from the log: a new agent may not have received the readiness of the providers yet."""
         spec = self._view.row(unit).spec
         rows = map(self._view.row, spec.requires if spec is not None else ())
         return any(row.has_ended and not row.is_done for row in rows)
 
     def _requires_a_oneshot(self, unit: UnitName) -> bool:
-        """Whether an exclusive unit requires something that is done: its gate would stay open."""
+        """Whether an exclusive unit requires a finished oneshot unit. Its gate would then stay open."""
         spec = self._view.spec(unit)
         required = spec.requires if spec is not None and spec.is_exclusive else ()
         return any(self._view.row(name).is_done for name in required)
 
     def gate_committed(self, gate: PendingGate) -> None:
-        """Note that the log has what a client had to say."""
+        """Note that a gate's request is committed."""
         if gate.unit in self._unprepared:
             del self._unprepared[gate.unit]
             self._view.outbox.enqueue([gate.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
-        """Whether the gate that asks now is that of a restart that has nothing to wish for.
+        """Whether the unit's gate belongs to a restart that needs no log entry.
 
-        Its unit is still to run here, and what that requires was up, or has been stopped since.
+        The unit is still to run here, and its required units were up or have been stopped since.
         """
         view = self._view
         if self.pulls(unit):
@@ -106,12 +106,12 @@ class Restarts:
         )
 
     def pulls(self, unit: UnitName) -> bool:
-        """Whether a restart has to wish for what its unit requires, and would undo no later stop."""
+        """Whether a restart must request the units that it requires, and would undo no later stop."""
         entry = self._pulling.get(unit)
         return entry is not None and not is_stopped_since(self._view.state.rows, unit, entry)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
-        """Note that a job was dropped; one that has run out of time is nobody's word."""
+        """Note that PID 1 dropped a job. A job that timed out (``is_late``) is not a stop request."""
         view, begun = self._view, self._begun.get(unit)
         if begun is None and self._exclusive.is_open(unit) and view.observed(hold_of(unit)).is_down:
             begun = NEVER
@@ -123,7 +123,7 @@ class Restarts:
             view.jobs.invalidate(DRAIN)
 
     def take_ended(self) -> dict[UnitName, int]:
-        """Return, once, the units whose start or restart somebody has ended, with their revision then."""
+        """Return, once, the units whose start or restart a user has ended, with their revision then."""
         view, ended = self._view, dict[UnitName, int]()
         for unit in list(self._dropped):
             if view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN):
@@ -141,7 +141,7 @@ class Restarts:
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:
-    """Whether a unit whose job was cancelled goes down for that; a start may not have begun, or be over."""
+    """Whether a unit goes down because its job was canceled. A start may not have begun, or may be over."""
     if seen.job:
         return seen.job == "stop"
     has_ended = seen.is_down and (is_restart or not (seen.was_skipped or seen.has_worked))

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts that wait at their gates while one agent ends and the next one begins (safety rule 6.1).
+"""Carries starts that wait at their gates across a restart of the agent (safety rule 6.1).
 
-A gate that has lost its agent asks again. Taken for a new wish, that would undo a stop that came in between
-and repeat a start that has failed; and a start that was called off meanwhile has no gate left to ask. So a
-gate has a memo for as long as it waits.
+A gate that loses its connection repeats its request. As a new request, it would undo a stop that was
+committed in between, or repeat a failed start. And a start that was canceled in between has no gate left to
+report that. The agent therefore saves the state of each waiting gate.
 """
 
 from synod.base.ids import UnitName
@@ -17,7 +17,7 @@ from synod.model.saved_state import SavedGate
 
 
 class Resumption:
-    """Leaves the memos of gates, and takes up those that an earlier agent has left."""
+    """Saves the state of waiting gates, and resumes the gates that the previous agent has saved."""
 
     def __init__(
         self,
@@ -33,22 +33,22 @@ class Resumption:
         self._stale_awaits = stale_awaits
         self._found = list(saved.waiting_gates)
         self._committed: dict[UnitName, int] = {}
-        """Gates that are still to ask again, with the entry of their wish; 0 if they needed none."""
+        """Gates that have yet to repeat their request, with its log index; 0 if it needed no entry."""
         self._undecided = dict.fromkeys(self._found)
         exclusive.defer_starts_of(self._undecided)
 
     @property
     def is_pending(self) -> bool:
-        """Whether it is too early to tell a question that is asked again from a new one."""
+        """Whether a repeated request cannot be distinguished from a new request yet."""
         return bool(self._found)
 
     def note(self, gate: PendingGate) -> None:
-        """Bring the memo of a gate that waits up to date."""
+        """Update the saved state of a waiting gate."""
         if not self._view.is_current:
             return
         has_other_cause = self._cancellations.has_other_cause(gate.unit, gate.received_at)
         gate.note_cause(has_job=bool(self._view.observed(gate.unit).job), has_other_cause=has_other_cause)
-        if gate.state is RequestState.COMMITTED:  # without an entry there is nothing to take back
+        if gate.state is RequestState.COMMITTED:  # without an entry there is nothing to revert
             index = 0 if gate.has_other_cause else gate.revision
             saved = SavedGate(is_committed=True, request_index=index, deadline=gate.deadline)
         elif gate.has_other_cause:
@@ -58,14 +58,14 @@ class Resumption:
         self._saved.save(gate.unit, saved)
 
     def forget(self, gate: PendingGate) -> None:
-        """Note that a client waits no more; if it has run out of time, its wish stays."""
+        """Remove the saved state of a gate that has ended. A timeout does not revert its request."""
         self._saved.save(gate.unit, NO_GATE)
         if gate.unit in self._found:
             self._found.remove(gate.unit)
             self._allow_start(gate.unit)
 
     def resume(self, gate: PendingGate) -> bool:
-        """Give a gate that asks again its wish and the time that it has left; return whether it is one."""
+        """Return whether the gate repeats a request. If so, restore its log index and its deadline."""
         if gate.unit not in self._committed:
             return False
         gate.resume(self._committed.pop(gate.unit), self._saved.gate(gate.unit).deadline)
@@ -73,7 +73,7 @@ class Resumption:
         return True
 
     def reconcile(self) -> None:
-        """Find out which wishes have reached the log, and take those back whose start is gone."""
+        """Find out which saved requests were committed, and revert those whose start job is gone."""
         if not (self._found or self._committed) or not self._view.are_units_read:
             return
         for unit in [unit for unit in (*self._found, *self._committed) if unit not in self._view.specs]:
@@ -88,12 +88,12 @@ class Resumption:
                 self._committed[unit] = saved.request_index if saved.is_committed else row.revision
                 self._stale_awaits.inherit(unit)
             else:
-                self._end(unit)  # whoever asks wishes anew
+                self._end(unit)  # a repeated request counts as new
         for unit in [unit for unit in self._committed if not self._view.observed(unit).job]:
             self._cancellations.revert_without_gate(unit, self._committed.pop(unit), self._end)
 
     def _drop_unannotated(self, unit: UnitName) -> None:
-        """Note that a start goes with its annotation, which may be back before the log is."""
+        """Revert nothing for a unit that has lost its annotation, which may return before the log does."""
         saved = self._saved.gate(unit)
         if unit in self._committed:
             self._committed[unit] = 0

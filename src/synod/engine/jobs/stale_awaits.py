@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Questions that come too late to be a wish: taken for one, they would start what was stopped meanwhile.
+"""Awaits that arrive after their start has ended. As start requests they would undo a later stop.
 
-PID 1 ends no job because the one that pulled it in is over. So the await of a start of the cluster's own, or
-of one told to an earlier agent, may ask when nothing here is being started any more.
+PID 1 does not cancel a job when the job that pulled it in has ended. So an await may arrive when no unit is
+being started any more: after a start by the cluster, or a start requested from the previous agent.
 """
 
 from collections.abc import Container
@@ -15,28 +15,29 @@ from synod.engine.dependencies.mirrors import Mirrors
 from synod.model.unit_state import bound_of, mirror_of
 
 GATE_USEC: Final = Usec(100 * USEC_PER_MSEC)
-"""How long an await leaves the wish to the gate of whoever needs the provider: asked for alone, and a moment
-earlier, the provider might be placed where that unit may not follow it.
+"""How long an await waits for the dependent's gate to propose the start.
+
+If the provider were requested alone, it might be placed on a node where the dependent may not run.
 """
 
 
 class StaleAwaits:
-    """Providers whose awaits may still ask, until PID 1 has shown that they will not."""
+    """Tracks providers for which a stale await may still arrive, until PID 1 shows that none will."""
 
     def __init__(self, view: NodeView, mirrors: Mirrors) -> None:
         self._view = view
         self._mirrors = mirrors
         self._targets: dict[UnitName, UnitName] = {}
-        """The target that waits for the await of each."""
+        """For each provider, the target that pulls in its await."""
         self._requested: dict[UnitName, Usec] = {}
-        """When the gate has asked whose wish has pulled in a provider last."""
+        """For each provider, the arrival time of the last gate whose committed request pulled it in."""
 
     def start_ended(self, unit: UnitName) -> None:
-        """Note the end of a start that this node has asked for, however it went."""
+        """Note the end of a start job of this agent, whatever its result."""
         self._expect(unit, self._mirrors.awaited)
 
     def inherit(self, unit: UnitName) -> None:
-        """Note a start whose gate has told an earlier agent what it wishes; no await was heard since."""
+        """Note a start that was requested from the previous agent. Its awaits have not arrived here yet."""
         self._expect(unit, ())
 
     def _expect(self, unit: UnitName, waiting: Container[UnitName]) -> None:
@@ -49,7 +50,7 @@ class StaleAwaits:
                 self._view.jobs.invalidate(self._targets[provider])
 
     def reconcile(self, unit: UnitName) -> None:
-        """Forget an await for a unit that is over, or never began."""
+        """Stop expecting an await when its target has no job."""
         target = self._targets.get(unit)
         if (
             target is not None
@@ -59,14 +60,14 @@ class StaleAwaits:
             del self._targets[unit]
 
     def gate_committed(self, unit: UnitName, received_at: Usec) -> None:
-        """Note that the wish of a gate is in the log."""
+        """Note that a gate's start request is committed."""
         spec = self._view.spec(unit)
         self._requested |= dict.fromkeys(spec.pulled_in if spec is not None else (), received_at)
 
     def is_requested(self, provider: UnitName, received_at: Usec) -> bool:
-        """Whether an await came with a gate that has spoken for it: twice would repeat a failed start."""
+        """Whether a gate has just requested this provider. A second request would repeat a failed start."""
         return provider in self._requested and abs(self._requested[provider] - received_at) < GATE_USEC
 
     def take(self, provider: UnitName) -> bool:
-        """Return whether the await that asks now is one of them; the next one is not."""
+        """Return whether the await that arrives now is stale. The next await for the provider is not."""
         return self._targets.pop(provider, None) is not None

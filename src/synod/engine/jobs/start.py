@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Local clients that wait: gates, awaits, and synodctl start or stop with --wait.
+"""Start and stop requests that wait for a result: gates, awaits, and synodctl start or stop.
 
-A gate's or an await's call is a wish to start (safety rule 6.1); its answer is the verdict on that wish.
-While it waits, the client is told what for.
+A call from a gate or an await is a request to start the unit (safety rule 6.1). The reply says whether that
+start has succeeded. Until then the client receives status texts.
 """
 
 from typing import Final, assert_never
@@ -44,15 +44,15 @@ from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT
 from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
 
 REPLY_MARGIN_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""How much longer than its patience a waiter may live: the answer, not PID 1, is to end it."""
+"""Added to a helper's start timeout, so that the agent's reply ends the helper before PID 1 does."""
 CHECK_INTERVAL_USEC: Final = Usec(50 * USEC_PER_MSEC)
-"""Between two verdicts on a start that waits: to judge 50 at every event took longer than the starts."""
+"""Between two start checks of a request. Checking 50 requests at every event took longer than the starts."""
 CHECK_PER_REQUEST_USEC: Final = Usec(4 * USEC_PER_MSEC)
-"""The same for each of them when they are many: the share of the time that verdicts take must not grow."""
+"""With many requests, the interval is this long for each, so that the checks take a fixed share of time."""
 
 
 class StartRequests:
-    """Who waits for a start or a stop, and what they are told."""
+    """Accepts start and stop requests, and decides when and how each of them ends."""
 
     def __init__(
         self,
@@ -88,11 +88,11 @@ class StartRequests:
         self._check_at = NEVER
         self._is_check_postponed = False
         self._changed: dict[UnitName, None] = {}
-        """Units of which there is news since the last look."""
+        """Units that have changed since the last call of reconcile()."""
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first of them has waited long enough."""
+        """The earliest time at which a request needs attention."""
         lingering = self._lingering_gates.deadline
         if not self.waiters.waiting:
             return lingering
@@ -109,7 +109,7 @@ class StartRequests:
         return min((*times, *(request.deadline for request in waiting)))
 
     def handle(self, client: int, request: GateRequest | AwaitRequest | StartUnits | StopUnits) -> None:
-        """Take a request that may have to wait."""
+        """Accept a request. Exactly one reply follows, now or later, unless the client disconnects."""
         unit, now, spec = request.unit, self._view.now, self._view.spec(request.unit)
         timeout_usec = spec.dependency_timeout_usec if spec is not None else DEPENDENCY_TIMEOUT_DEFAULT
         deadline = Usec(now + timeout_usec)
@@ -153,7 +153,7 @@ class StartRequests:
         self._changed.update(units)
 
     def gone(self, client: int) -> bool:
-        """Forget a client that hung up; return whether it was waiting for a verdict."""
+        """Forget a client that has disconnected; return whether it had a pending request."""
         self._lingering_gates.gone(client)
         return self.waiters.gone(client)
 
@@ -180,9 +180,10 @@ class StartRequests:
             request.overrule(self._view.row(request.unit).revision)
 
     def _is_obsolete(self, request: GateRequest) -> bool:
-        """Whether a gate has been left behind: its unit is not to start any more, or only later.
+        """Whether the gate's start job is gone or will be skipped.
 
-        A start that the keeper made itself and closed the gate behind is skipped, and made again later.
+        If the controller has closed the gate after starting the unit itself, PID 1 skips that start, and the
+        controller repeats it later.
         """
         unit = request.unit
         return request.job in NO_START or (
@@ -190,7 +191,7 @@ class StartRequests:
         )
 
     def _dismiss(self, client: int, request: GateRequest) -> None:
-        """Answer a gate that was left behind; perhaps nobody has said why its start has failed."""
+        """Reply to an obsolete gate. If the start cannot succeed, log why: that may not be logged yet."""
         result, text = self._start_check.evaluate(request.unit), "its start was put off or cancelled"
         if request.job not in NO_START:
             self.waiters.reply(client, ExitStatus.SUCCESS, text)
@@ -218,16 +219,16 @@ class StartRequests:
         return not any(view.jobs.is_being_started(name) or view.observed(name).job for name in users)
 
     def _reply_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
-        """Answer at once: the unit is skipped, and started later when the log wants it (safety rule 4.3)."""
+        """Reply at once. PID 1 skips the unit, and the cluster starts it later (safety rule 4.3)."""
         if isinstance(request, GateRequest):
             self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
         self.waiters.reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
 
-    # The verdict
+    # Results
 
     def reconcile(self) -> None:
-        """Answer whoever can be answered; tell the others what they wait for."""
+        """Reply to the requests that have a result, and update the status of the others."""
         changed, self._changed = self._changed, {}
         for client, joined in self._lingering_gates.reconcile().items():
             self.handle(client, joined)
@@ -269,7 +270,7 @@ class StartRequests:
             self._resumption.note(request)
 
     def _cancel(self, gate: PendingGate) -> None:
-        if not self.waiters.has_failed_await(gate):  # which is nobody's word
+        if not self.waiters.has_failed_await(gate):  # a failed await is not a user's cancellation
             self.cancellations.revert(gate)
         self.waiters.gone(gate.client)
         self._lingering_gates.keep(gate.client, gate.unit, "its start was called off")
@@ -319,7 +320,7 @@ class StartRequests:
                 self._start_wait.reconcile_request(command, result)
 
     def _end_if_finished(self, request: PendingGate | PendingCommand) -> bool:
-        """Reply with success, as systemd does, if the unit has finished or was skipped; return whether."""
+        """Return whether the unit has finished or was skipped. As in systemd, the start then succeeds."""
         row = self._view.row(request.unit)
         end = row.failure
         if end is None or end.ending is not StopReason.FINISHED or not (row.has_been_up or end.was_skipped):
@@ -339,7 +340,7 @@ class StartRequests:
         return True
 
     def _reply_if_elsewhere(self, gate: PendingGate, text: str) -> None:
-        """Answer the gate of a unit that runs, unless it is to start here too."""
+        """Reply to the gate of a unit that is up, unless the unit is to start on this node too."""
         spec, grant = self._view.spec(gate.unit), self._view.grant(gate.unit)
         if grant is not None and not grant.is_revoked:
             self.waiters.show(gate, f"{text}; waiting until it may start here as well")
@@ -356,10 +357,9 @@ class StartRequests:
             self.waiters.end_elsewhere(gate, f"{gate.unit} runs on {where}, not here")
 
     def _wait_or_fail(self, request: PendingAwait, text: str) -> None:
-        """Say what a start waits for, unless that would hold up one that can do without it."""
-        is_known = (
-            request.received_at + STATUS_USEC <= self._view.now
-        )  # by then there is news of who needs it
+        """Keep an await waiting, or fail it if it would delay a start that does not need the provider."""
+        # After STATUS_USEC the agent has seen the jobs of the units that need the provider.
+        is_known = request.received_at + STATUS_USEC <= self._view.now
         has_failed = is_known and self._readiness.pending_states(request.unit) == {AUTO_RESTART}
         is_not_starting = request.is_optional and not self._start_check.may_come_up(request.unit)
         is_over = has_failed or self._start_wait.is_over(request)
@@ -371,7 +371,7 @@ class StartRequests:
             self.waiters.show(request, text)
 
     def tick(self) -> None:
-        """Give up on whoever has waited long enough."""
+        """Fail the requests that have timed out."""
         for request in list(self.waiters.waiting.values()):
             if request.deadline <= self._view.now:
                 self.waiters.end(

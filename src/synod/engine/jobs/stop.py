@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Holds: the stop job of a unit's hold asks whether the unit may go down (safety rules 6.1, 6.2 and 6.4).
+"""Handles the request that a unit's hold makes before the unit stops (safety rules 6.1, 6.2 and 6.4).
 
-A stop job that nobody in the cluster asked for is an administrator's wish; it is committed before the unit
-stops. When that takes too long the unit stops all the same, and the wish is kept for when the log is back.
+A stop job that the cluster did not cause is a user's stop request, and is committed before the unit stops.
+If that takes too long, the unit stops anyway, and the proposal is retried until the log is available.
 
-Whose stop was there first: an administrator's, or this node's own (safety rules 6.1 and 6.4).
-
-PID 1 merges the two into one job. An agent that was hanging, or not there, finds reasons of its own for the
-stop before it reads the hold's question: its lease is over, a provider goes down, the unit is to move. None
-of them is the cause of a stop that had begun by then. Where that cannot be shown the stop is the cluster's.
+PID 1 merges a user's stop job and the agent's own into one job, so ``StopOrigin`` finds out which was first.
+An agent that was hanging or not running may find its own reasons for the stop before it reads the hold's
+request: its lease has expired, a provider is stopping, or the unit is to move. None of these is the cause of
+a stop that had already begun. Without proof of that order, the stop counts as the cluster's.
 """
 
 from collections.abc import Callable
@@ -38,7 +37,7 @@ from synod.model.state import Change
 from synod.model.unit_state import bound_of, hold_of, mirror_of, subject_of
 
 COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a stop waits for its wish to be committed, and for that of a start that has replaced it."""
+"""How long a stop waits for its request to be committed, or for the request of a start that replaced it."""
 
 
 class StopOrigin:
@@ -48,7 +47,7 @@ class StopOrigin:
         self._view = view
         self._mirror_stops = mirror_stops
         self._dropped: dict[UnitName, Usec] = {}
-        """When this agent last heard that a job of a unit had given way to another."""
+        """When this agent last learned that a job of each unit was replaced."""
 
     def job_dropped(self, unit: UnitName) -> None:
         """Note that a job was dropped: a hold that began to stop for a restart goes on for our stop."""
@@ -62,7 +61,7 @@ class StopOrigin:
         return ours is None or since < ours
 
     def is_first(self, request: HoldRequest) -> bool:
-        """Whether no provider can have caused it either; to be asked when the units have been read."""
+        """Whether no provider can have caused the stop either. Call this after the units have been read."""
         spec, since = self._view.spec(request.unit), request.since
         if spec is None or since is None or not self.is_before_ours(request):
             return False
@@ -76,14 +75,14 @@ class StopOrigin:
         return not is_stop_propagated and not any(map(self._is_going_down, spec.needed))
 
     def _is_going_down(self, provider: UnitName) -> bool:
-        """Whether a provider on this node goes down, or is, not by the cluster: PID 1 may pass that on."""
+        """Whether a local provider is stopping or down, not by the cluster. PID 1 may propagate that."""
         seen = self._view.observed(provider)
         is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
         return is_here and not seen.is_up and not self._view.jobs.is_own_stop(provider)
 
 
 class StopRequests:
-    """Stops of this node's units, from the hold's question to its answer."""
+    """Handles stops of this node's units, from the hold's request to the reply."""
 
     def __init__(
         self, view: NodeView, barriers: StopBarriers, start_check: StartCheck,
@@ -103,7 +102,7 @@ class StopRequests:
         self._restart_deps = restart_deps
         self._origin = StopOrigin(view, barriers.mirror_stops)
         self._committed = dict.fromkeys(map(hold_of, saved.committed_holds))
-        """Holds that wait with their wish in the log: said once more, it would undo a later start."""
+        """Waiting holds whose stop request is committed. A second request would undo a later start."""
         self._only_here: dict[UnitName, int] = {}
         """Units that stop here before their stop request is committed, with the revision it refers to."""
         exclusive.defer_starts_of(self._only_here)
@@ -112,15 +111,15 @@ class StopRequests:
         exclusive.share_replaced_stops(self._replaced)
         self._committing: dict[int, tuple[UnitName, Usec]] = {}
         self._early: dict[int, tuple[HoldRequest, Usec, bool]] = {}
-        """Questions that came before this agent knew the cluster or its own units.
+        """Requests that arrived before this agent knew the cluster's state or its own units.
 
-        With them, whether the stop was this node's own doing then: once the unit is down nobody can tell any
-        more, and a lease that runs out meanwhile is not what has stopped it.
+        Each has a deadline, and whether the stop was the agent's own on arrival. That cannot be found out
+        once the unit is down, and a lease that expires in the meantime is not the cause.
         """
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first one has been waited for long enough."""
+        """The earliest timeout of a request."""
         replaced = self._replaced
         if not self._committing and not self._early and not replaced:
             return None
@@ -128,7 +127,7 @@ class StopRequests:
         return min((*committing, *replaced.values(), *(until for _, until, _ in self._early.values())))
 
     def handle(self, client: int, request: HoldRequest) -> None:
-        """Take a hold's question."""
+        """Accept a hold's request."""
         is_ours = self._is_ours(request.unit) and not self._origin.is_before_ours(request)
         if self._view.can_classify_stops:
             self._classify(client, request, is_ours=is_ours)
@@ -136,7 +135,7 @@ class StopRequests:
             self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
 
     def reconcile(self) -> None:
-        """Take up the early questions as soon as they can be judged."""
+        """Classify early requests as soon as possible, and commit the stops for which no hold has called."""
         if self._early and self._view.can_classify_stops:
             early, self._early = self._early, {}
             for client, (request, _, is_ours) in early.items():
@@ -160,10 +159,10 @@ class StopRequests:
         )
 
     def _stop_without_hold(self, unit: UnitName, revision: int) -> None:
-        """Commit a stop that has ended a start or a restart: its hold does not ask for that."""
+        """Commit a stop that has ended a start or a restart. The hold makes no request in that case."""
         is_requested = unit in self._only_here or any(name == unit for name, _ in self._committing.values())
         if is_requested:
-            return  # both jobs had come before its question
+            return  # both jobs had come before the hold's request
         if not self._is_ours(unit) and self._is_user_request(unit):
             self._only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
@@ -180,7 +179,7 @@ class StopRequests:
             self._barriers.raise_(unit, client)
             return
         if (not request.job and self._view.observed(unit).is_gone) or self._is_finished_oneshot(request):
-            # It ended by itself, and only its hold is cleared away: who could go on without it does so.
+            # The unit ended by itself and only its hold stops. Dependents that can run without it go on.
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         is_user_stop = request.job == "stop" and not request.is_masked and not is_ours
@@ -197,15 +196,16 @@ class StopRequests:
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
     def _is_finished_oneshot(self, request: HoldRequest) -> bool:
-        """Whether it is the stop of an instance that stays done: who went down with it would come back."""
+        """Whether this stops a finished instance. Dependents that were stopped with it would come back."""
         view, row = self._view, self._view.row(request.unit)
         is_done = row.is_done and row.is_done_on(view.me) and view.observed(request.unit).is_still
         return request.job == "stop" and is_done
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
-        """Note a stop that was replaced; start what OnFailure= names after a timeout, as PID 1 does.
+        """Note a stop that was replaced. After a job timeout, trigger OnFailure= as PID 1 does.
 
-        A start of the keeper's that leaves nothing behind is told by the unit's release.
+        If the controller's own start leaves no process, the release of the grant reports the failure
+        instead.
         """
         self._pending_starts.job_dropped(unit)
         self._origin.job_dropped(unit)
@@ -225,9 +225,9 @@ class StopRequests:
         return self._view.jobs.is_own_stop(unit) or self._view.must_stop_for_lease(unit)
 
     def _is_user_request(self, unit: UnitName, *, is_first: bool = False) -> bool:
-        """Whether another stop is somebody's word here, and not the cluster's doing or a shutdown.
+        """Whether a stop that is not the agent's own comes from a user, not the cluster or a shutdown.
 
-        ``is_first`` says that it had begun before the cluster did anything (engine.jobs.stop).
+        ``is_first`` says that the stop had begun before the cluster did anything (``StopOrigin``).
         """
         row = self._view.row(unit)
         if self._view.is_shutting_down or self._view.is_leaving or row.desired is Desired.STOPPED:
@@ -257,14 +257,14 @@ class StopRequests:
                 why = change.refusal if change is not None else "no quorum for too long"
                 text = f"The stop of '{unit}' was dropped: {why}."
                 self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
-            self._exclusive.forgive(unit)  # also if it counts: the next word may come in the same breath
+            self._exclusive.forgive(unit)  # also on success: a start may be applied in the same step
 
-        # With a revision always: what somebody else said meanwhile is newer than this stop.
+        # Always with a revision: a request that was committed in the meantime is newer than this stop.
         set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)
         self._proposals.put(set_desired, settled, timeout_usec=Usec(86400 * USEC_PER_SEC))
 
     def tick(self) -> None:
-        """Let go of what could not be committed in time."""
+        """Stop waiting for the requests that were not committed in time."""
         for unit in [unit for unit, until in self._replaced.items() if until <= self._view.now]:
             del self._replaced[unit]
             self._view.outbox.enqueue([unit])
@@ -274,7 +274,7 @@ class StopRequests:
             if self._view.are_units_read or self._view.must_stop_for_lease(request.unit):
                 del self._early[client]
                 self._classify(client, request, is_ours=is_ours)
-            else:  # what depends on it here is not known yet; PID 1 limits the wait
+            else:  # its local dependents are not known yet; PID 1 limits the wait
                 self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
         self._stop_locally(
             [client for client, (_, until) in self._committing.items() if until <= self._view.now]
@@ -289,7 +289,7 @@ class StopRequests:
             self._barriers.raise_(unit, client)
 
     def gone(self, client: int) -> None:
-        """Note that a hold hung up: PID 1 stopped waiting, and stops the unit without its barrier."""
+        """Note that a hold has disconnected: PID 1 timed out, and stops the unit without its barrier."""
         self._committing.pop(client, None)
         self._early.pop(client, None)
         unit = self._barriers.abandon(client)

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts that are due on this node, and the stop that calls one off (safety rules 6.1 and 6.4).
+"""Detects the stop of an inactive unit whose start is pending on this node (safety rules 6.1 and 6.4).
 
-A unit that waits to come back is inactive and has no hold, so a stop job of it asks nobody. The target
-``synod-due@`` is up meanwhile and PartOf= the unit: that it is gone tells of the stop, also the next agent.
+Such a unit has no hold, so its stop job makes no request. While the start is pending, the agent keeps the
+unit's pending target active, which is PartOf= the unit. If that target is gone, a user has stopped the unit.
+The next agent can see that too.
 
-Law 1: the memo of a target says that it was up, and that no job of the cluster's can have reached it since.
-Law 2: in doubt there was no stop: the memo is taken away, and the target started anew.
+Law 1: a target's saved state means that it was active, and that no job of the cluster has reached it since.
+Law 2: if that is uncertain, there was no stop: the saved state is removed and the target is started again.
 """
 
 from collections.abc import Iterable, Iterator
@@ -44,33 +45,33 @@ class PendingStarts:
         self._start_at: dict[UnitName, Usec] = {}
         """When units get their targets, the earliest first."""
         self._starting: dict[UnitName, SavedPendingTarget] = {}
-        """Targets that were asked for, with what they will stand for."""
+        """Targets that are being started, with the state to save when they are active."""
         self._failed: dict[UnitName, None] = {}
-        """Those of ``_later`` whose target did not come up."""
+        """The units in ``_start_at`` whose target failed to start."""
         self._stopping: dict[UnitName, None] = {}
         self._user_stops: dict[UnitName, bool] = {}
-        """Stops of exclusive units, and whether their wishes are on the way into the log."""
+        """Detected stops of exclusive units, and whether each stop request has been proposed."""
         controllers.exclusive.defer_starts_of(self._user_stops)
 
     @property
     def deadline(self) -> Usec | None:
-        """When the first one has waited long enough."""
+        """When the next target is to be started."""
         return next(iter(self._start_at.values()), None)
 
     def tick(self) -> None:
-        """Start the targets of those that still wait."""
+        """Start the targets of the units that still wait."""
         while (first := self.deadline) is not None and first <= self._view.now:
             unit = next(iter(self._start_at))
             self._start_target(unit, self._expected(unit))
 
     def reconcile(self, units: Iterable[UnitName]) -> None:
-        """Hear of stops before the keeper starts these units, and keep their targets in line."""
+        """Detect stops before the controller starts these units, and start or stop their targets."""
         for unit in units if self._view.are_units_read else ():
             if unit not in self._user_stops and not self._can_skip(unit):
                 self._reconcile_unit(unit)
 
     def _can_skip(self, unit: UnitName) -> bool:
-        """Whether a unit has no target, and gets none now: so it is at nearly every look during a start."""
+        """Whether a unit has no target and gets none now. That is the common case during a start."""
         view, target = self._view, pending_of(unit)
         if unit in self._starting or unit in self._barriers.stopped_by or target in view.live_units:
             return False
@@ -91,12 +92,12 @@ class PendingStarts:
             self._follow(unit, self._expected(unit))
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Note that a start was cancelled, of which there may have been no news."""
+        """Note that a start job was canceled. The agent may not have seen that job."""
         if self._is_stop_propagated(unit):
             self._forget(unit)
 
     def _is_at_its_gate(self, unit: UnitName) -> bool:
-        """Whether somebody's start of a unit waits that has said nothing new; a wish would go with it."""
+        """Whether a user's start waits at the gate without a new entry. A cancellation reverts an entry."""
         view, seen = self._view, self._view.observed(unit)
         is_waiting = seen.is_down and seen.job == "start" and unit not in view.open_gates
         is_same = self._saved.pending_target(unit).revision == view.row(unit).revision
@@ -110,30 +111,30 @@ class PendingStarts:
         return self._barriers.mirror_stops.expects_updates(spec.needed, view.now)
 
     def _forget(self, unit: UnitName) -> None:
-        """Draw no conclusion from the target of a unit: a job may have reached it that was nobody's word."""
+        """Ignore the state of a unit's target: a job that was not a user's stop may have reached it."""
         if unit not in self._user_stops:
             self._starting.pop(unit, None)
             self._saved.save(unit, NO_PENDING_TARGET)
 
     def _is_untouched(self, unit: UnitName) -> bool:
-        """Whether a unit is down, and has no job but somebody's stop."""
+        """Whether a unit is down, and has no job except a user's stop."""
         view, seen = self._view, self._view.observed(unit)
         is_idle = seen.is_unclear or (seen.is_down and seen.job in ("", "stop"))
         return is_idle and unit in view.specs and seen.load != "masked" and not view.jobs.is_own_stop(unit)
 
     def _expected(self, unit: UnitName) -> SavedPendingTarget:
-        """Return the word and the grant for which a unit waits here, if it does.
+        """Return the revision and the grant for which a unit waits here, or NO_PENDING_TARGET.
 
-        A node that yields may have lost the unit to another one, where no stop on this one is to reach it.
+        A node whose lease is expiring may have lost the unit. A stop on this node must not reach it
+        elsewhere.
         """
         view = self._view
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
             return NO_PENDING_TARGET
         row, grant = view.row(unit), view.grant(unit)
         is_pending = self._controllers.of(unit).is_pending(unit)
-        if not is_pending or view.jobs.is_being_started(
-            unit
-        ):  # of hundreds of jobs PID 1 gets some much later
+        # With hundreds of jobs, PID 1 may receive the agent's start job much later.
+        if not is_pending or view.jobs.is_being_started(unit):
             return NO_PENDING_TARGET
         epoch = grant.epoch if grant is not None else EPOCH_NONE
         return SavedPendingTarget(is_active=True, revision=row.revision, epoch=epoch)
@@ -154,9 +155,8 @@ class PendingStarts:
         elif (
             unit in self._barriers.stopped_by or view.observed(target).is_up
         ) and not self._proposals.proposed_state(unit):
-            self._start_target(
-                unit, expected
-            )  # beside a wish it is forgotten at every look, and each job brings one
+            # While a proposal is pending the target is forgotten in every pass, and each job causes a pass.
+            self._start_target(unit, expected)
         else:
             self._start_at.setdefault(unit, Usec(view.now + WAIT_USEC))
 
@@ -176,7 +176,7 @@ class PendingStarts:
             self._start_at[unit], self._failed[unit] = Usec(self._view.now + WAIT_USEC), None
 
     def _stop_target(self, unit: UnitName) -> None:
-        """Stop a target that stands for nothing, but not in the way of the unit's start."""
+        """Stop a target that is no longer needed, unless the unit is being started."""
         target = self._view.observed(pending_of(unit))
         if not target.is_up:
             self._stopping.pop(unit, None)
@@ -195,7 +195,7 @@ class PendingStarts:
             self._forget(unit)
 
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:
-        """Yield, once, the units that somebody has stopped, with their revision then; said() follows."""
+        """Yield, once, each unit that a user has stopped, with its revision. Call finish_stop() for it."""
         view = self._view
         for unit in [unit for unit, is_proposed in self._user_stops.items() if not is_proposed]:
             seen, was = view.observed(unit), self._saved.pending_target(unit)
@@ -210,7 +210,7 @@ class PendingStarts:
                 self.finish_stop(unit)
 
     def finish_stop(self, unit: UnitName) -> None:
-        """Note that there is no more to do about a stop."""
+        """Note that a detected stop needs no further action."""
         del self._user_stops[unit]
         self._forget(unit)
         self._view.outbox.enqueue([unit])

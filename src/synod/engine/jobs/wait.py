@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl stop --wait``: whether the unit is down, so that its data may be touched.
+"""Decides when ``synodctl start --wait`` and ``synodctl stop --wait`` are finished.
 
-Of an exclusive unit its grants tell, and the copies that were found. An instance of what runs everywhere
-ceases to be up for others when its barrier begins, long before it is down: there the log's observations do.
+A stop is finished when the unit is down everywhere, so that its data may be touched. For an exclusive unit,
+the grants and the pre-existing instances show that. For a per-node unit, the states observed in the log do:
+readiness is withdrawn when the stop barrier begins, long before the instance is down.
 
-``synodctl start --wait``: of what runs everywhere it is over when each node has said how it went.
-
-An instance that is inactive again without a deed (``oneshot_results``) may have lacked something there, or
-have ended while no agent looked: the outcome is unknown, not a failure. The start of what requires it does
-fail.
+The start of a per-node unit is finished when each node has reported a result. An instance that is inactive
+without a oneshot result may have lacked a dependency, or may have ended while no agent was running. The
+outcome is then unknown, not a failure. The start of a unit that requires it does fail.
 """
 
 from typing import Final
@@ -26,11 +25,11 @@ from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, barred
 
 REPORT_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""By when the log has heard of an instance that is up: its node gathers news for a fifth of that."""
+"""Time for the log to show that an instance is up. Its node batches reports for a fifth of this time."""
 
 
 class StopWait:
-    """Answers those who wait for a stop that is in the log."""
+    """Replies to ``synodctl stop --wait`` after the stop request is committed."""
 
     def __init__(self, view: NodeView, readiness: Readiness, waiters: Waiters) -> None:
         self._view = view
@@ -38,7 +37,7 @@ class StopWait:
         self._waiters = waiters
 
     def grace_until(self, unit: UnitName) -> Usec:
-        """Say by when the log will have heard of an instance that has only just come up."""
+        """Return the time by which the log will show an instance that has just come up, or NEVER."""
         row = self._view.row(unit)
         is_behind = any(row.observed.get(node) != "active" for node in self._readiness.holders(unit))
         return (
@@ -46,7 +45,7 @@ class StopWait:
         )
 
     def reconcile_request(self, command: PendingCommand) -> None:
-        """End the wait for a stop that is over, or that a later start has taken the place of."""
+        """Reply if the stop is finished or a later start has superseded it; else update the status."""
         row, nodes = self._view.row(command.unit), self._view.state.nodes
         remaining = self._remaining_nodes(row)
         lost = [name for name in remaining if nodes[name].state in (NodeState.LOST, NodeState.FENCED)]
@@ -71,7 +70,7 @@ class StopWait:
         spec, nodes = row.spec, self._view.state.nodes
         if spec is None or spec.is_exclusive:
             return sorted(row.found)
-        # A node may be lost before it has told of a start.
+        # A node may be lost before it has reported a start.
         states = {
             name: UNHEARD for name in row.reports if nodes[name].state is NodeState.LOST
         } | row.observed
@@ -79,7 +78,7 @@ class StopWait:
         return [name for name in alive if states[name] != UNHEARD or not barred(spec, nodes[name])]
 
     def _running_dependent(self, unit: UnitName) -> UnitName | None:
-        """Name something that runs, needs a unit, and had run on after its end."""
+        """Return a dependent that is being stopped with the unit and still runs."""
         view = self._view
         dependents = map(view.row, view.state.edges.needed_by.get(unit, ()))
         stopped = (row for row in dependents if view.stopped_with(row.unit) == unit)
@@ -99,7 +98,7 @@ class StopWait:
 
 
 class StartWait:
-    """Answers synodctl start, and tells an await when no instance is coming."""
+    """Replies to ``synodctl start --wait``, and detects that no further instance will come up."""
 
     def __init__(
         self, view: NodeView, readiness: Readiness, start_check: StartCheck, waiters: Waiters
@@ -110,7 +109,7 @@ class StartWait:
         self._waiters = waiters
 
     def reconcile_request(self, command: PendingCommand, result: CheckResult) -> None:
-        """End the wait for a start that is not hopeless, or say what it is for."""
+        """Reply if a satisfiable start is finished; else update the status."""
         row = self._view.row(command.unit)
         missing = self._missing(row)
         if missing and all(map(row.is_done_on, missing)):
@@ -136,7 +135,10 @@ class StartWait:
         ]
 
     def is_over(self, request: PendingRequest) -> bool:
-        """Whether no further instance will come up. An end has to stand: it may be of the run before."""
+        """Whether no further instance will come up.
+
+        The instances must stay down for FAILURE_USEC, because a report may be about the previous run.
+        """
         row, now = self._view.row(request.unit), self._view.now
         missing = self._missing(row)
         have_ended = (
@@ -148,15 +150,14 @@ class StartWait:
         return request.time_ended(now, have_ended=have_ended) >= FAILURE_USEC
 
     def is_stalled(self, request: PendingRequest, result: CheckResult) -> bool:
-        """Whether a provider has ended on all nodes without serving; that has to stand, too."""
-        is_own = result.stalled == request.unit and not isinstance(
-            request, PendingAwait
-        )  # it is about to start
+        """Whether a provider has been down on all nodes for FAILURE_USEC without having become ready."""
+        # The request's own unit is about to start, unless the request is an await.
+        is_own = result.stalled == request.unit and not isinstance(request, PendingAwait)
         is_stalled = bool(result.stalled) and not is_own
         return request.time_stalled(self._view.now, is_stalled=is_stalled) >= FAILURE_USEC
 
     def _end(self, command: PendingCommand, row: Row, missing: list[NodeName]) -> None:
-        """Say what has become of the instances that are not up."""
+        """Reply with the state of the instances that are not up."""
         if failed := [name for name in missing if row.observed[name] == "failed"]:
             text = f"{command.unit} has failed on {', '.join(failed)}; the journal there says why"
             self._waiters.end(command, ExitStatus.FAILURE, text)

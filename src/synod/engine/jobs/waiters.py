@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The local clients that wait for a start or a stop, and all that is said to them.
+"""The table of pending requests, and the status texts and replies that their clients receive.
 
-What to say is decided elsewhere (engine.jobs.start, engine.jobs.desired_state).
+The decisions are made in engine.jobs.start and engine.jobs.desired_state.
 """
 
 from typing import Final
@@ -19,23 +19,23 @@ from synod.engine.protocol.effects import Reply, ShowStatus, TurnAway
 
 
 class Waiters:
-    """Who waits, from the question to the answer."""
+    """Holds each pending request until its reply."""
 
     def __init__(self, view: NodeView, mirrors: Mirrors, resumption: Resumption) -> None:
         self._view = view
         self._resumption = resumption
         self.waiting: Final[dict[int, PendingRequest]] = {}
-        """By the number of the client, in the order in which they have asked."""
+        """By client number, in the order of arrival."""
         self._awaited: dict[UnitName, int] = {}
         """The number of waiting awaits for each provider."""
         self._gated: dict[UnitName, int] = {}
         """The number of waiting gates for each unit."""
         mirrors.share_waiters(self._awaited, self._gated)
         self._failed_at: dict[UnitName, Usec] = {}
-        """When the last await of each provider has failed, if none has asked since."""
+        """When the last await of each provider failed, unless a new await has arrived since."""
 
     def enter(self, request: PendingRequest) -> None:
-        """Let a client wait."""
+        """Add a request."""
         self.waiting[request.client] = request
         if isinstance(request, PendingAwait):
             self._failed_at.pop(request.unit, None)
@@ -45,19 +45,19 @@ class Waiters:
             self._gated[request.unit] = self._gated.get(request.unit, 0) + 1
 
     def show(self, request: PendingRequest, text: str) -> None:
-        """Say what a client waits for, unless it was told something a moment ago."""
+        """Update a request's status text. The client receives at most one text in STATUS_USEC."""
         if request.update_status(text, self._view.now):
             self._view.outbox.put(ShowStatus(client=request.client, text=text))
 
     def end_elsewhere(self, request: PendingRequest, text: str) -> None:
-        """Answer a start that another node has made."""
+        """Reply with success to a start that another node has carried out."""
         if isinstance(request, PendingGate):
             self._view.outbox.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, request.unit)
             self._view.outbox.put(TurnAway(unit=request.unit, text=text, is_elsewhere=True))
         self.end(request, ExitStatus.SUCCESS, text)
 
     def end(self, request: PendingRequest, status: ExitStatus, text: str) -> None:
-        """Give a client that waits its answer."""
+        """Remove a request and reply to its client."""
         self._forget(request)
         if status and not isinstance(request, PendingCommand):
             self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
@@ -68,26 +68,26 @@ class Waiters:
             self._end_dependents(request.unit, status, text)
 
     def _end_dependents(self, provider: UnitName, status: ExitStatus, text: str) -> None:
-        """End the gates that PID 1 is about to stop with the failed await, while they can say why."""
+        """Fail the gates that PID 1 is about to stop with the failed await, so that they log the reason."""
         self._failed_at[provider] = self._view.now
         for gate in list(self.waiting.values()):
             if isinstance(gate, PendingGate) and provider in self._required_awaits(gate.unit):
                 self.end(gate, status, f"{gate.unit} requires {provider}: {text}")
 
     def has_failed_await(self, gate: PendingGate) -> bool:
-        """Whether a start ends for an await that failed while the question of its gate was on its way."""
+        """Whether an await that the gate's unit requires failed just before the gate's request, or later."""
         ends = map(self._failed_at.get, self._required_awaits(gate.unit))
         return any(end is not None and end + CANCEL_DELAY_USEC > gate.received_at for end in ends)
 
     def _required_awaits(self, unit: UnitName) -> tuple[UnitName, ...]:
-        """Name the providers with whose awaits the start of a unit fails, by this node's drop-in."""
+        """List the providers whose failed await fails the unit's start, according to this node's drop-in."""
         spec = self._view.specs.get(unit)
         if spec is None:
             return ()
         return spec.binds_to if spec.is_exclusive else (*spec.requires, *spec.binds_to)
 
     def gone(self, client: int) -> bool:
-        """Forget a client without an answer; its wish stays. Return whether it was waiting."""
+        """Remove a client's request without a reply; return whether it had any. The desired state stays."""
         request = self.waiting.get(client)
         if request is not None:
             self._forget(request)
@@ -104,7 +104,7 @@ class Waiters:
             self._view.outbox.enqueue([request.unit])
 
     def reply(self, client: int, status: ExitStatus, text: str) -> None:
-        """Answer a client, whether it has waited or not."""
+        """Reply to a client, with or without a pending request."""
         self._view.outbox.put(Reply(client=client, status=status, text=text))
 
 
