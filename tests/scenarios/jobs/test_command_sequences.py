@@ -59,7 +59,7 @@ class Model:
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize(("key", "per_node"), PAIRS)
-def test_each_command_does_what_it_says_and_no_more(key: str, per_node: str, seed: int) -> None:
+def test_each_command_has_its_effect_and_no_other(key: str, per_node: str, seed: int) -> None:
     keys = {name: {"instances": None if name == per_node else 1, "failure_limit": 100} for name in HOMES}
     world = cluster(on("db", "b", **keys["db"]), on("web", "c", after="db", **{key: "db"}, **keys["web"]))
     model, rng, typed = Model(key), Rng(key, per_node, seed), list[str]()
@@ -82,7 +82,7 @@ def test_each_command_does_what_it_says_and_no_more(key: str, per_node: str, see
 
 @pytest.mark.parametrize("pause", [0, 2 * SEC])
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_was_started_by_hand_after_its_provider_can_be_stopped(instances: int, pause: int) -> None:
+def test_a_unit_started_by_hand_after_its_provider_can_be_stopped(instances: int, pause: int) -> None:
     """Its stop was taken for the provider's doing once more, and it was started again."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=instances))
     for verb, name in (("start", "web"), ("stop", "db"), ("start", "web"), ("stop", "web")):
@@ -90,7 +90,9 @@ def test_what_was_started_by_hand_after_its_provider_can_be_stopped(instances: i
         world.run(pause)
     world.run(2 * SEC)
     assert (where(world, "db"), where(world, "web")) == ("b", "")
-    assert (row(world, "web").desired is Desired.STOPPED) == (instances == 1), "of one instance: no wish"
+    assert (row(world, "web").desired is Desired.STOPPED) == (instances == 1), (
+        "stopping one instance proposes nothing"
+    )
 
 
 def test_a_start_brings_back_a_provider_that_went_down_as_part_of_another_unit() -> None:
@@ -103,15 +105,15 @@ def test_a_start_brings_back_a_provider_that_went_down_as_part_of_another_unit()
     assert (where(world, "db"), where(world, "web"), where(world, "app")) == ("", "c", "a")
 
 
-def test_a_requisite_that_runs_everywhere_counts_as_soon_as_it_is_up() -> None:
-    """The log hears of it a tenth of a second later."""
+def test_a_per_node_requisite_counts_as_soon_as_it_is_up() -> None:
+    """The log shows it a tenth of a second later."""
     world = cluster(on("db", "b", instances=None), on("web", "c", requisite="db", after="db"))
     assert systemctl(world, "c", "start", "web").status != 0
     assert systemctl(world, "b", "start", "db").status == 0
     assert systemctl(world, "c", "start", "web").status == 0
 
 
-def test_what_is_part_of_several_instances_stays_down_with_the_last_one() -> None:
+def test_a_part_of_several_instances_stays_down_with_the_last_instance() -> None:
     world = cluster(on("db", "a", "b", instances=None), on("web", "c", part_of="db", after="db"))
     steps = (
         ("a", "start", "db", ""), ("b", "start", "db", ""), ("c", "start", "web", "c"),
@@ -138,7 +140,7 @@ def test_a_crash_is_not_taken_for_a_stop_that_is_over() -> None:
     assert where(world, "web") == "c"
 
 
-def test_what_is_part_of_a_last_instance_outlives_the_shutdown_of_that_one_s_node() -> None:
+def test_a_part_survives_the_shutdown_of_the_node_with_the_last_instance() -> None:
     world = cluster(on("db", "b", instances=None), on("web", "c", part_of="db", after="db"))
     world.run(3 * SEC)
     for name in HOMES:
@@ -154,7 +156,7 @@ def test_what_is_part_of_a_last_instance_outlives_the_shutdown_of_that_one_s_nod
 def test_an_instance_that_was_started_after_a_stop_of_all_comes_back_with_its_provider(
     has_new_agent: bool,
 ) -> None:
-    """The old word was carried out once more."""
+    """The old stop request was carried out again."""
     world = cluster(on("db", "b"), on("web", "a", "c", requires="db", after="db", instances=None))
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
     synodctl(world, "a", StopUnits(unit=u("web"), is_waiting=True))
@@ -199,7 +201,7 @@ def test_an_instance_that_was_started_without_its_group_comes_back_with_its_prov
     assert (where(world, "web"), world["c"].services.runs(u("web"))) == ("c", 2)
 
 
-def test_the_next_agent_knows_that_as_well() -> None:
+def test_an_instance_started_without_its_group_comes_back_under_the_next_agent() -> None:
     world = held_instance()
     systemctl(world, "b", "stop", "db")
     world.run(SEC)

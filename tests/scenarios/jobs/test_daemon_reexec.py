@@ -20,7 +20,7 @@ def run_until_asked(world: World, what: str) -> list[str]:
 
 
 @pytest.mark.parametrize("is_taken", [False, True])
-def test_a_start_of_which_pid_1_said_nothing_is_made_if_it_never_took_it(*, is_taken: bool) -> None:
+def test_an_unanswered_start_job_is_repeated_if_pid_1_never_queued_it(*, is_taken: bool) -> None:
     world = cluster(on("db", "a"))
     start = world.systemctl("b", "start", u("db"))
     if is_taken:
@@ -41,7 +41,7 @@ def test_a_start_of_which_pid_1_said_nothing_is_made_if_it_never_took_it(*, is_t
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_stop_of_which_pid_1_said_nothing_is_still_nobody_s_request(seed: int) -> None:
+def test_an_unanswered_stop_job_is_not_a_user_s_request(seed: int) -> None:
     """The lease is back when the hold's question is understood."""
     world = cluster(on("db", "b"), seed=seed)
     world.run(3 * SEC)

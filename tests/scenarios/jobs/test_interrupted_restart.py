@@ -68,7 +68,7 @@ def test_a_later_start_counts(usec: int) -> None:
 
 @pytest.mark.parametrize("usec", [FIRST_HALF, SECOND_HALF])
 def test_a_shutdown_that_ends_it_is_no_stop(monkeypatch: pytest.MonkeyPatch, usec: int) -> None:
-    """The agent hears of the job before it hears of the shutdown."""
+    """The agent learns of the job before it learns of the shutdown."""
     world = in_a_restart(usec)
     monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
     world["c"].services.shut_down(lambda: None)
@@ -102,7 +102,7 @@ def test_the_restart_of_a_provider_that_ends_it_is_no_stop() -> None:
     assert where(world, "web") == "c"
 
 
-def test_a_word_that_comes_while_the_agent_finds_out_what_has_ended_it_brings_the_unit_back() -> None:
+def test_a_start_request_during_the_recheck_brings_the_unit_back() -> None:
     world = cluster(on("web", "c"))
     world.run(3 * SEC)
     systemctl(world, "c", "start", "web")
@@ -115,7 +115,7 @@ def test_a_word_that_comes_while_the_agent_finds_out_what_has_ended_it_brings_th
     world.run_until(lambda: view.jobs.is_stale(DRAIN), "the agent has heard of the job")
     revision = view.row(u("web")).revision
     world.synodctl("a", MoveTo(unit=u("web"), node=NodeName("c")))
-    world.run_until(lambda: view.row(u("web")).revision > revision, "the word has come")
+    world.run_until(lambda: view.row(u("web")).revision > revision, "the request is applied")
     premise(view.jobs.is_stale(DRAIN) or view.jobs.is_stale(u("web")), "the log is faster than PID 1")
     world.run(4 * SEC)
     assert (where(world, "web"), row(world, "web").desired) == ("c", Desired.STARTED)

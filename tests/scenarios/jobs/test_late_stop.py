@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stop that an agent hears of late is an administrator's, whatever reasons the agent has found by then."""
+"""A stop that an agent sees late is an administrator's, whatever reasons the agent has found by then."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -71,8 +71,8 @@ def test_the_cluster_finds_a_reason_meanwhile(key: str, absence: str, mishap: st
     if mishap == "crash":
         world["b"].services.crash(u("db"))
     else:
-        words = {"move": MoveTo(unit=u("web"), node="b"), "restart": RestartUnits(unit=u("db"))}
-        world.synodctl("a", words[mishap])
+        commands = {"move": MoveTo(unit=u("web"), node="b"), "restart": RestartUnits(unit=u("db"))}
+        world.synodctl("a", commands[mishap])
     world.run(50 * MSEC)
     assert world.wait(world.systemctl("c", "stop", u("web"))).status == 0
     stays_stopped(world)
@@ -80,7 +80,7 @@ def test_the_cluster_finds_a_reason_meanwhile(key: str, absence: str, mishap: st
 
 @KEYS
 @pytest.mark.parametrize("home", "bc")
-def test_a_restart_that_is_heard_of_when_the_lease_is_over_is_no_stop(key: str, home: str) -> None:
+def test_a_restart_that_is_seen_after_the_lease_has_expired_is_no_stop(key: str, home: str) -> None:
     world = running(key, home)
     world["c"].freeze_agent(2500 * MSEC)
     world.run(2400 * MSEC)
@@ -103,7 +103,7 @@ def test_a_restart_that_is_heard_of_when_the_lease_is_over_is_no_stop(key: str, 
         ("a later stop of its provider", True),
     ],
 )
-def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -> None:
+def test_a_stop_that_pid_1_may_have_propagated_is_not_first(cause: str, is_first: bool) -> None:
     """The simulator's units have no keys in [Unit], and their files are never older than their specs."""
     stops = (u("other"),) if "earlier agent" in cause else ()
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False, stops=stops)
@@ -117,9 +117,9 @@ def test_what_pid_1_may_have_passed_on_to_the_unit(cause: str, is_first: bool) -
         view.jobs.stop(u("other" if "any" in cause else "db"))
     if cause.endswith(("of a mirror", "of its bound target")):
         mirror_stops.stop(u("db"), mirror_of(u("db")) if "mirror" in cause else BOUND.unit, lambda _: None)
-    question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC))
-    assert StopOrigin(view, mirror_stops).is_first(question) is is_first
-    assert not StopOrigin(view, mirror_stops).is_first(replace(question, since=None))
+    request = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC))
+    assert StopOrigin(view, mirror_stops).is_first(request) is is_first
+    assert not StopOrigin(view, mirror_stops).is_first(replace(request, since=None))
 
 
 @pytest.mark.parametrize("second", [bound_of, mirror_of])
@@ -138,8 +138,8 @@ def test_a_second_stop_of_a_target_does_not_hide_the_first(
         view.jobs.job_done(JobDone(job=job, result="done", unit=view.observed(BOUND.unit)))
     mirror_stops.stop(u("db"), second(u("db")), lambda _: None)
     view.jobs.stop(u("web"))
-    question = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
-    assert not StopOrigin(view, mirror_stops).is_first(question)
+    request = HoldRequest(unit=u("web"), job="stop", since=Usec(10 * SEC + MSEC))
+    assert not StopOrigin(view, mirror_stops).is_first(request)
 
 
 def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
@@ -155,8 +155,8 @@ def test_the_stop_of_a_target_that_has_been_up_since_is_no_cause() -> None:
     )
 
 
-@pytest.mark.parametrize(("has_given_way", "word"), [(True, Desired.STARTED), (False, Desired.STOPPED)])
-def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way(has_given_way: bool, word: Desired) -> None:
+@pytest.mark.parametrize(("has_given_way", "desired"), [(True, Desired.STARTED), (False, Desired.STOPPED)])
+def test_a_hold_that_began_to_stop_for_a_replaced_job(has_given_way: bool, desired: Desired) -> None:
     """That is a restart, where the agent's stop gets to PID 1 before the unit is read for the question.
 
     The simulator reads at the moment of the question, so the events are fed by hand.
@@ -164,11 +164,11 @@ def test_a_hold_that_began_to_stop_for_a_job_that_has_given_way(has_given_way: b
     world = running("requires", "b")
     agent = world["c"].agent
     assert agent is not None
-    question = HoldRequest(unit=u("web"), job="stop", since=Usec(agent.node.view.now - MSEC))
+    request = HoldRequest(unit=u("web"), job="stop", since=Usec(agent.node.view.now - MSEC))
     world.grants.words.stopped[u("web")] = None  # the checker has seen no command
     agent.node.view.jobs.stop(u("web"))
     if has_given_way:
         agent.step(JobDropped(unit=u("web"), is_late=False))
-    agent.ask(question, lambda status, text: None)
+    agent.ask(request, lambda status, text: None)
     world.run(SEC)
-    assert row(world, "web").desired is word
+    assert row(world, "web").desired is desired

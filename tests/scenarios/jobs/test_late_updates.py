@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What PID 1 tells is late on a busy machine: old news is not taken for new, nor one stop for another."""
+"""On a busy machine PID 1 reports late. Old updates must not count as new, nor one stop as another."""
 
 from types import SimpleNamespace
 
@@ -90,7 +90,7 @@ def test_a_gate_that_asks_after_its_start_has_failed_says_why() -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_a_stop_for_the_want_of_a_lease_is_not_taken_for_somebody_else_s(seed: int) -> None:
+def test_a_stop_on_lease_expiry_is_not_taken_for_a_user_s_stop(seed: int) -> None:
     """The lease is back before PID 1 has told of the stop job."""
     world = cluster(spec("db", failure_limit=0), seed=seed)
     world.run(3 * SEC)
@@ -122,7 +122,7 @@ def test_a_gate_closes_over_a_start_of_which_nothing_is_known_yet() -> None:
 
 
 @pytest.mark.parametrize("delay", [5, 300, 900])
-def test_a_stop_that_an_earlier_agent_began_is_nobody_s(delay: int) -> None:
+def test_a_stop_that_an_earlier_agent_began_is_not_a_user_s_stop(delay: int) -> None:
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)
     systemctl(world, "c", "start", "web")
@@ -166,7 +166,7 @@ def test_a_gate_that_waits_says_why_the_await_beside_it_was_refused() -> None:
 
 
 @pytest.mark.parametrize("verb", ["stop", "restart"])
-def test_a_provider_cut_off_from_the_log_waits_for_dependents_it_has_not_heard_of(verb: str) -> None:
+def test_a_provider_cut_off_from_the_log_waits_for_unknown_dependents(verb: str) -> None:
     """Until its lease runs out, and with it the word that nobody takes over."""
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
     becomes(world, lambda: voters(world) == ("a", "b", "c"), "all vote")
@@ -178,7 +178,7 @@ def test_a_provider_cut_off_from_the_log_waits_for_dependents_it_has_not_heard_o
     assert said(world["b"], MessageId.LEASE_LOST)
 
 
-def test_late_news_of_an_earlier_start_does_not_call_off_the_next_one() -> None:
+def test_a_late_update_about_an_earlier_start_does_not_cancel_the_next_start() -> None:
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db"))
     world.run(3 * SEC)
     behave(world, "db", start_usec=3 * SEC)
@@ -188,7 +188,7 @@ def test_late_news_of_an_earlier_start_does_not_call_off_the_next_one() -> None:
     systemctl(world, "b", "stop", "web")
     start = world.systemctl("b", "start", u("web"))
     assert world.wait(start, 20 * SEC).status == 0
-    becomes(world, lambda: where(world, "web") == "b", "the later word counts")
+    becomes(world, lambda: where(world, "web") == "b", "the later command wins")
 
 
 def refused_provider(seed: int = 0) -> World:
@@ -205,14 +205,14 @@ def refused_provider(seed: int = 0) -> World:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_start_that_fails_with_its_await_is_not_taken_for_one_that_was_called_off(seed: int) -> None:
-    """Seed 1599: as when the gate is heard first, the wish stays."""
+def test_a_start_that_fails_with_its_await_does_not_count_as_canceled(seed: int) -> None:
+    """Seed 1599: the unit stays wanted, as it does when the gate's request arrives first."""
     world = refused_provider(seed)
     world.run(3 * SEC)
     assert row(world, "web").is_wanted
 
 
-def test_the_next_start_after_that_can_be_called_off() -> None:
+def test_the_start_after_a_failed_await_can_be_canceled() -> None:
     world = refused_provider()
     world["b"].news_usec = 2 * MSEC
     world.run(700 * MSEC)
@@ -225,7 +225,7 @@ def test_the_next_start_after_that_can_be_called_off() -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_what_is_found_up_and_has_to_leave_is_not_told_to_be_up(seed: int) -> None:
+def test_a_unit_found_up_with_a_revoked_grant_is_not_published_as_ready(seed: int) -> None:
     """The agent learns at one time that the unit is up and that its grant was taken back."""
     world = cluster(on("db", "a", "b", prefer="a:9"), on("web", "c", requires="db", after="db"), seed=seed)
     world.run(3 * SEC)
@@ -238,7 +238,7 @@ def test_what_is_found_up_and_has_to_leave_is_not_told_to_be_up(seed: int) -> No
 
 
 @pytest.mark.parametrize(("away", "restart", "then"), [(1, 300 * MSEC, "active"), (40, None, "failed")])
-def test_what_a_node_sees_reaches_the_log_in_order(away: int, restart: int | None, then: str) -> None:
+def test_a_node_s_observations_reach_the_log_in_order(away: int, restart: int | None, then: str) -> None:
     """Seed 60645: what it could not tell in time came after what it saw later, and stayed.
 
     After half a minute a proposal is given up; what it said is told anew.
@@ -258,7 +258,7 @@ def test_what_a_node_sees_reaches_the_log_in_order(away: int, restart: int | Non
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_what_is_found_up_and_has_been_stopped_is_not_told_to_be_up(seed: int) -> None:
+def test_a_unit_found_up_after_a_stop_request_is_not_published_as_ready(seed: int) -> None:
     world = cluster(on("db", "a"), on("web", "c", binds_to="db", after="db"), seed=seed)
     world.run(3 * SEC)
     world["a"].news_usec = 400 * MSEC
@@ -296,19 +296,19 @@ def test_the_next_await_after_a_move_is_a_request_again(start_usec: int) -> None
     assert (where(world, "db"), where(world, "user")) == ("a", "c")
 
 
-def test_one_await_is_left_over_though_the_job_of_its_mirror_shows_late() -> None:
+def test_one_await_is_stale_though_the_job_of_its_mirror_shows_late() -> None:
     view = NodeView(me=NodeName("a"), boot="1", agent=1, is_booting=False)
     view.specs = {WEB.unit: spec("web", wants="db")}
-    leftovers = StaleAwaits(view, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
-    leftovers.start_ended(WEB.unit)
-    leftovers.reconcile(DB.unit)
+    stale_awaits = StaleAwaits(view, SimpleNamespace(has_file=lambda _: False, awaited={}))  # type: ignore[arg-type]
+    stale_awaits.start_ended(WEB.unit)
+    stale_awaits.reconcile(DB.unit)
     view.set_observed(LocalUnit(unit=mirror_of(DB.unit), job="start"))
     view.jobs.refreshed(1)
-    leftovers.reconcile(DB.unit)
-    assert [leftovers.take(DB.unit), leftovers.take(DB.unit)] == [True, False]
+    stale_awaits.reconcile(DB.unit)
+    assert [stale_awaits.take(DB.unit), stale_awaits.take(DB.unit)] == [True, False]
 
 
-def test_two_barriers_of_units_without_a_hold_may_end_with_one_piece_of_news() -> None:
+def test_two_barriers_of_units_without_a_hold_may_end_with_one_update() -> None:
     """Seed 84692: the end of the first has the second looked at, which is next in the list anyway."""
     world = cluster(on("db", "a"), on("disk", "a"), on("web", "a", requires="db disk", after="db disk"))
     systemctl(world, "a", "start", "web")

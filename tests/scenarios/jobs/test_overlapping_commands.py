@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A second command while the first one is under way: the later word counts, as on one node."""
+"""A second command while the first one is under way: the later command wins, as on one node."""
 
 from dataclasses import replace
 from typing import Final
@@ -21,7 +21,7 @@ AT_REST: Final = ("systemctl start", "synodctl start")
 RUNNING: Final = ("systemctl stop", "synodctl stop", "systemctl restart")
 LATER: Final = (*AT_REST, *RUNNING)
 UNHEARD: Final = [(first, "systemctl stop web") for first in ("synodctl start web", "systemctl restart db")]
-"""A stop of what is down here, or is being stopped by the cluster, is no wish: synod-unit(5)."""
+"""Stopping a unit that is down here, or that the cluster is stopping, is no request: synod-unit(5)."""
 PAIRS: Final = [
     (f"{first} {one}", f"{second} {other}")
     for first in LATER for one in HOMES for second in LATER for other in HOMES
@@ -42,7 +42,7 @@ def slow_pair(per_node: str = "", *, is_up: bool = True, spare: str = "b") -> Wo
     return world
 
 
-def say(world: World, command: str) -> Call:
+def run_command(world: World, command: str) -> Call:
     program, verb, name = command.split()
     if program == "systemctl":
         return world.systemctl(HOMES[name], verb, u(name))
@@ -53,13 +53,13 @@ def say(world: World, command: str) -> Call:
 @pytest.mark.sweep
 @pytest.mark.parametrize("per_node", ["", *HOMES])
 @pytest.mark.parametrize("later_usec", MOMENTS)
-def test_the_later_word_counts(per_node: str, later_usec: int) -> None:
+def test_the_later_command_wins(per_node: str, later_usec: int) -> None:
     wrong = []
     for first, second in PAIRS:
         world = slow_pair(per_node, is_up=not first.startswith(AT_REST))
-        say(world, first)
+        run_command(world, first)
         world.run(later_usec)
-        call = say(world, second)
+        call = run_command(world, second)
         world.run(5 * SLOW_USEC)
         _, verb, name = second.split()
         if (call.status, where(world, name)) != (0, "" if verb == "stop" else HOMES[name]):
@@ -78,23 +78,23 @@ def test_the_later_word_counts(per_node: str, later_usec: int) -> None:
 )
 def test_also_when_an_agent_dies_in_between(per_node: str, first: str, second: str, place: str) -> None:
     world = slow_pair(per_node)
-    say(world, first)
+    run_command(world, first)
     world.run(100 * MSEC)
     world["b"].kill_agent()
-    if second.startswith("systemctl"):  # else the word comes while there is no agent
+    if second.startswith("systemctl"):  # else the command comes while there is no agent
         world.run(600 * MSEC)
-    say(world, second)
+    run_command(world, second)
     world.run(10 * SLOW_USEC)
     assert where(world, "db") == place
 
 
 @pytest.mark.parametrize("is_agent_first", [True, False])
 @pytest.mark.parametrize("first", ["synodctl start db", "systemctl restart db"])
-def test_a_stop_of_what_has_no_hold_outlives_its_agent(first: str, *, is_agent_first: bool) -> None:
+def test_a_stop_of_a_unit_without_a_hold_outlives_its_agent(first: str, *, is_agent_first: bool) -> None:
     world = slow_pair(is_up=False)
     if "restart" in first:
         systemctl(world, "b", "start", "db")
-    say(world, first)
+    run_command(world, first)
     world.run(SLOW_USEC // 2)
     if is_agent_first:
         world["b"].is_agent_wanted = False
@@ -103,7 +103,7 @@ def test_a_stop_of_what_has_no_hold_outlives_its_agent(first: str, *, is_agent_f
         world["b"].is_agent_wanted = True
         world["b"].start_agent()
     else:
-        say(world, "systemctl stop db")
+        run_command(world, "systemctl stop db")
         world.run(100 * MSEC)
         world["b"].kill_agent()
     world.run(5 * SLOW_USEC)
@@ -112,21 +112,21 @@ def test_a_stop_of_what_has_no_hold_outlives_its_agent(first: str, *, is_agent_f
 
 def test_a_stop_of_the_cluster_s_own_is_no_end_for_the_next_agent() -> None:
     world = slow_pair()
-    say(world, "synodctl stop web")
+    run_command(world, "synodctl stop web")
     world.run(100 * MSEC)
-    say(world, "synodctl start web")
+    run_command(world, "synodctl start web")
     world.run(100 * MSEC)
     world["c"].kill_agent()
     world.run(5 * SLOW_USEC)
     assert where(world, "web") == "c"
 
 
-def test_a_restart_after_a_stop_is_not_overtaken_by_what_is_old_news_to_a_new_agent() -> None:
+def test_a_new_agent_does_not_undo_a_restart_with_an_earlier_stop() -> None:
     world = slow_pair()
-    say(world, "synodctl stop db")
+    run_command(world, "synodctl stop db")
     world.run(100 * MSEC)
     world["b"].kill_agent()
-    restart = world.wait(say(world, "systemctl restart db"))
+    restart = world.wait(run_command(world, "systemctl restart db"))
     assert (restart.status, where(world, "db")) == (0, "b")
 
 
@@ -134,7 +134,7 @@ def test_a_second_stop_is_a_request_like_the_first() -> None:
     world = slow_pair()
     for verb in ("stop", "start"):
         systemctl(world, "b", verb, "db")
-    say(world, "systemctl stop db")
+    run_command(world, "systemctl stop db")
     world.run(100 * MSEC)
     assert row(world, "db").desired is Desired.STOPPED
 
@@ -146,7 +146,7 @@ def test_a_restart_does_not_hold_up_a_move(later_usec: int, *, is_move_first: bo
     calls = []
     for is_move in (is_move_first, not is_move_first):
         move = MoveTo(unit=u("db"), node=NodeName("a"))
-        calls.append(world.synodctl("a", move) if is_move else say(world, "systemctl restart db"))
+        calls.append(world.synodctl("a", move) if is_move else run_command(world, "systemctl restart db"))
         world.run(later_usec)
     world.run(5 * SLOW_USEC)
     assert (where(world, "db"), where(world, "web")) == ("a", "c")
@@ -159,7 +159,7 @@ def test_a_start_from_elsewhere_ends_when_what_it_is_part_of_is_stopped() -> Non
     systemctl(world, "b", "start", "db")
     start = world.systemctl("a", "start", u("web"))
     world.run(SLOW_USEC // 2)
-    say(world, "systemctl stop db")
+    run_command(world, "systemctl stop db")
     world.run(2 * SLOW_USEC)
     assert (start.status, where(world, "web")) == (1, "")
 
@@ -173,11 +173,11 @@ def test_a_start_right_after_its_provider_has_stopped_can_be_stopped(stopped: st
         behave(world, name, stop_usec=MSEC)
     for name in stopped.split():
         systemctl(world, HOMES[name], "stop", name)
-    start = say(world, "systemctl start web")
+    start = run_command(world, "systemctl start web")
     world.run(300 * MSEC)
     if not has_agent:
         world["c"].kill_agent()
-    say(world, "systemctl stop web")
+    run_command(world, "systemctl stop web")
     world.run(5 * SLOW_USEC)
     assert (start.status, where(world, "db"), where(world, "web")) == (1, "b", "")
 
@@ -200,13 +200,13 @@ def test_a_restart_pulls_in_what_it_wants_when_it_is_typed(
 ) -> None:
     world, calls = wanting_pair(per_node), []
     for command in ("systemctl restart web", stop)[:: 1 if is_stop_later else -1]:
-        calls.append(say(world, command))
+        calls.append(run_command(world, command))
         world.run(SLOW_USEC // 2)
     world.run(5 * SLOW_USEC)
     assert ([call.status for call in calls], where(world, "db"), where(world, "web")) == ([0, 0], place, "c")
 
 
-def test_a_start_that_waits_in_pid_1_for_a_command_leaves_it_the_turn() -> None:
+def test_a_start_that_waits_in_pid_1_for_a_command_leaves_it_the_start_lock() -> None:
     """web comes back after the barrier of db's restart, just before the gate of that asks."""
     world = cluster(on("db", "b"), on("web", "b", requires="db", after="db", serialize="db"))
     behave(world, "db", is_brief=True)
@@ -217,7 +217,7 @@ def test_a_start_that_waits_in_pid_1_for_a_command_leaves_it_the_turn() -> None:
     assert where(world, "web") == "b"
 
 
-def test_a_turn_that_is_being_given_back_lets_nothing_start() -> None:
+def test_a_start_lock_that_is_being_released_lets_nothing_start() -> None:
     world = cluster(on("db", "b"), on("web", "c", serialize="db"))
     behave(world, "web", start_usec=SLOW_USEC)
     world.systemctl("c", "start", u("web"))
@@ -230,7 +230,7 @@ def test_a_turn_that_is_being_given_back_lets_nothing_start() -> None:
     assert not locks.try_acquire(u("web"), grant)
 
 
-def test_the_first_instance_that_is_up_does_not_end_the_turn_of_the_second() -> None:
+def test_the_first_instance_that_is_up_does_not_release_the_second_s_start_lock() -> None:
     world = cluster(on("db", "a", "b", instances=2), on("web", "c", serialize="db"))
     behave(world, "db", "a", start_usec=SEC)
     behave(world, "db", "b", start_usec=3 * SEC)
@@ -243,7 +243,7 @@ def test_the_first_instance_that_is_up_does_not_end_the_turn_of_the_second() -> 
     assert order.index("db active b") < order.index("web activating")
 
 
-def test_a_failure_ends_a_turn_though_restart_tries_again() -> None:
+def test_a_failure_releases_the_start_lock_though_restart_tries_again() -> None:
     world = cluster(on("db", "b"), on("web", "c", serialize="db"))
     behave(world, "db", failures=1000, restart_usec=SEC)
     world.systemctl("b", "start", u("db"))
@@ -251,7 +251,7 @@ def test_a_failure_ends_a_turn_though_restart_tries_again() -> None:
     assert world.wait(world.systemctl("c", "start", u("web")), 3 * SEC).status == 0
 
 
-def test_a_gate_that_opens_again_before_restart_tries_takes_one_turn() -> None:
+def test_a_gate_that_opens_again_before_restart_tries_takes_the_start_lock_once() -> None:
     db = on("db", "b", requires="disk", after="disk", serialize="web")
     world = cluster(on("disk", "a"), db, on("web", "c"))
     behave(world, "db", failures=1, restart_usec=5 * SEC)
@@ -263,7 +263,7 @@ def test_a_gate_that_opens_again_before_restart_tries_takes_one_turn() -> None:
     assert (where(world, "db"), len(world.log.committed) < entries + 20) == ("b", True)
 
 
-def test_what_goes_down_with_another_in_its_start_keeps_no_turn() -> None:
+def test_a_unit_stopped_with_another_during_its_start_keeps_no_start_lock() -> None:
     world = cluster(on("disk", "a"), on("db", "b", part_of="disk"), on("web", "c", serialize="db"))
     behave(world, "db", start_usec=3 * SEC)
     systemctl(world, "a", "start", "disk")
@@ -273,7 +273,7 @@ def test_what_goes_down_with_another_in_its_start_keeps_no_turn() -> None:
     assert world.wait(world.systemctl("c", "start", u("web")), 5 * SEC).status == 0
 
 
-def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
+def test_a_running_unit_needs_no_start_lock_to_have_its_gate_opened_again() -> None:
     world = cluster(on("db", "b"), on("web", "c", after="db", serialize="db"))
     systemctl(world, "c", "start", "web")
     systemctl(world, "b", "start", "db")
@@ -284,7 +284,7 @@ def test_what_runs_needs_no_turn_to_have_its_gate_opened_again() -> None:
     assert u("web") in node_of(world, "c").view.open_gates
 
 
-def test_a_restart_of_what_is_starting_behind_a_gate_that_has_closed_is_no_end() -> None:
+def test_a_restart_of_a_unit_that_is_starting_behind_a_closed_gate_is_no_exit() -> None:
     world = cluster(on("db", "b"), on("web", "c", after="db"))
     for name in HOMES:
         behave(world, name, start_usec=SLOW_USEC)

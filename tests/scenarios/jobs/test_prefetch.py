@@ -55,7 +55,7 @@ def test_a_queued_gate_has_the_provider_loaded_and_nothing_started() -> None:
     assert (where(world, "db"), where(world, "web")) == ("", "")
 
 
-def test_what_was_planned_for_a_queued_gate_is_planned_again_after_news() -> None:
+def test_the_plan_for_a_queued_gate_is_made_again_after_a_new_entry() -> None:
     world = pair("a", "c")
     queue_gate(world, "b", "web")
     assert synodctl(world, "b", Drain(node=NodeName("a"), is_drained=True)).status == 0
@@ -64,7 +64,7 @@ def test_what_was_planned_for_a_queued_gate_is_planned_again_after_news() -> Non
     assert (where(world, "db"), row(world, "db").grants[0].epoch) == ("c", row(world, "db").revision)
 
 
-def test_what_was_planned_for_one_unit_is_no_request_for_another() -> None:
+def test_the_plan_for_one_unit_is_no_request_for_another() -> None:
     world = pair("a")
     queue_gate(world, "b", "web")
     assert synodctl(world, "b", StartUnits(unit=u("db"), is_waiting=True)).status == 0
@@ -91,8 +91,8 @@ def test_of_many_gates_in_one_transaction_one_is_planned() -> None:
     assert counts["start_with_grants"] <= 2
 
 
-def test_the_watchdog_of_a_first_start_is_no_reason_to_look_at_all_units() -> None:
-    def looks(others: int) -> int:
+def test_arming_the_watchdog_for_a_first_start_does_not_reconcile_all_units() -> None:
+    def reconciles(others: int) -> int:
         world = cluster(on("web", "b"), *(spec(f"unit{number}") for number in range(others)))
         world.run(3 * SEC)
         with cProfile.Profile() as profile:
@@ -100,4 +100,4 @@ def test_the_watchdog_of_a_first_start_is_no_reason_to_look_at_all_units() -> No
         counts = {getattr(one.code, "co_name", ""): one.callcount for one in profile.getstats()}
         return counts["_reconcile_annotated"]
 
-    assert looks(50) < looks(0) + 50
+    assert reconciles(50) < reconciles(0) + 50

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts that seem to need no wish, on a node that may not have heard the last of the log."""
+"""Starts that seem to need no log entry, on a node whose copy of the state may be old."""
 
 from dataclasses import replace
 from typing import Final
@@ -102,7 +102,7 @@ def test_an_empty_entry_is_not_repeated_for_a_start_that_has_given_up() -> None:
     assert empty_entries(world) == 0
 
 
-def test_it_counts_if_the_stop_and_the_empty_entry_are_heard_in_one_breath() -> None:
+def test_a_start_counts_if_the_stop_and_the_empty_entry_are_applied_in_one_step() -> None:
     world = pair()
     systemctl(world, "b", "start", "web")
     for name in "ab":
@@ -154,7 +154,7 @@ def test_a_later_stop_elsewhere_stands() -> None:
     assert (call.status, row(world, "web").desired, empty_entries(world)) == (1, Desired.STOPPED, 1)
 
 
-def test_without_a_quorum_the_word_of_the_node_that_runs_it_will_do() -> None:
+def test_without_a_quorum_a_confirmation_by_the_unit_s_node_is_enough() -> None:
     world = cluster(on("web", "b"), nodes="abcde")
     agent = world["c"].agent
     assert agent is not None
@@ -168,7 +168,7 @@ def test_without_a_quorum_the_word_of_the_node_that_runs_it_will_do() -> None:
     assert 2 * SEC <= call.ended - call.begun < 3 * SEC
 
 
-def test_synodctl_does_not_say_that_a_start_counts_which_the_log_has_not_heard_of() -> None:
+def test_synodctl_reports_no_success_for_a_start_that_the_log_has_not_confirmed() -> None:
     world = pair()
     systemctl(world, "b", "start", "web")
     cut_off(world, "c")

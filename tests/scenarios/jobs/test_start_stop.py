@@ -340,7 +340,7 @@ def test_a_dependent_s_journal_names_the_reason() -> None:
     assert said(world["a"], MessageId.UNIT_REFUSED, "app")
 
 
-def test_a_start_waits_for_the_other_nodes_word_on_a_unit_that_is_new_to_the_log() -> None:
+def test_a_start_waits_for_the_other_nodes_to_report_a_new_unit() -> None:
     """As of a template's first instance: the node that is asked reports it first."""
     world = cluster()
     news = {u("new"): on("new", "b")}

@@ -57,7 +57,7 @@ def resume(world: World) -> None:
 
 @pytest.mark.parametrize("key", ["requires", "binds_to", "requisite", "part_of", "stop_propagated_from"])
 @BOTH
-def test_what_is_stopped_after_its_provider_does_not_come_back_with_it(instances: int, key: str) -> None:
+def test_a_unit_stopped_after_its_provider_does_not_come_back_with_it(instances: int, key: str) -> None:
     world = waiting(instances, key)
     assert systemctl(world, "c", "stop", "web").status == 0
     assert (after_db_is_back(world), world["c"].services.runs(u("web"))) == ("", 1)
@@ -75,7 +75,7 @@ def test_a_stop_on_another_node_changes_nothing(instances: int) -> None:
 @pytest.mark.parametrize("verbs", ["restart", "stop start", "stop restart"])
 @pytest.mark.parametrize("pause", [0, 2 * MSEC, SEC])
 @BOTH
-def test_the_last_word_counts(instances: int, pause: int, verbs: str) -> None:
+def test_the_last_command_wins(instances: int, pause: int, verbs: str) -> None:
     world = waiting(instances)
     world.run(SEC)
     for verb in verbs.split():
@@ -100,7 +100,7 @@ def test_it_needs_no_agent(instances: int, verb: str, place: str) -> None:
 
 @BOTH
 def test_a_new_agent_does_not_take_the_target_for_a_unit_that_it_holds(instances: int) -> None:
-    """Seed 1913: the fuse burnt for good, and a node without units was reset with the quorum."""
+    """Seed 1913: the watchdog stayed armed, and reset a node without units when the quorum was lost."""
     world = waiting(instances)
     world.run(SEC)
     world["c"].kill_agent()
@@ -127,7 +127,7 @@ def test_a_start_that_was_asked_for_elsewhere_can_be_stopped_where_it_waits(inst
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db", instances=instances))
     world.run(3 * SEC)
     behave(world, "db", start_usec=5 * SEC)
-    for _ in range(2):  # the second word finds the target of the first
+    for _ in range(2):  # the second command finds the target of the first
         synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=False))
         world.run(WAIT_USEC + 100 * MSEC)
     systemctl(world, "c", "stop", "web")
@@ -143,7 +143,7 @@ def test_a_start_that_does_not_wait_for_long_costs_no_target() -> None:
     assert pending_of(u("web")) not in world["c"].services.loaded()
 
 
-def test_nor_does_one_of_which_the_manager_tells_late() -> None:
+def test_a_start_that_pid_1_reports_late_costs_no_target() -> None:
     world = cluster(on("db", "b"), on("web", "c", requires="db", after="db"))
     world.run(3 * SEC)
     behave(world, "db", start_usec=WAIT_USEC - 100 * MSEC)
@@ -156,14 +156,14 @@ def test_nor_does_one_of_which_the_manager_tells_late() -> None:
     assert pending_of(u("web")) not in world["c"].services.loaded()
 
 
-def test_nothing_is_due_where_it_may_not_run() -> None:
+def test_no_start_is_pending_where_the_unit_may_not_run() -> None:
     world = cluster(on("web", "c", instances=None))
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
     world.run(3 * SEC)
     assert pending_of(u("web")) not in world["a"].services.loaded()
 
 
-def test_a_node_that_has_lost_the_unit_has_no_say() -> None:
+def test_a_stop_on_a_node_that_has_lost_the_unit_does_not_count() -> None:
     web = on("web", "a", "c", prefer="c:100", requires="db", after="db")
     world = cluster(on("db", "b"), web)
     world.run(3 * SEC)
@@ -191,17 +191,17 @@ def test_a_reboot_is_no_stop(instances: int) -> None:
     assert after_db_is_back(world) == "c"
 
 
-def with_late_news(world: World, start_usec: int) -> None:
-    """Start db, which takes a while: a start of web has nothing to wish for meanwhile."""
+def with_late_updates(world: World, start_usec: int) -> None:
+    """Start db, which takes a while: meanwhile a start of web needs no log entry."""
     behave(world, "db", start_usec=start_usec)
     world.systemctl("b", "start", u("db"))
     world.run_until(lambda: world["b"].services.show(u("db")).active == "activating", "db starts")
     world["c"].news_usec = 40 * MSEC
 
 
-def test_a_start_counts_that_asks_before_the_stop_is_heard_of() -> None:
+def test_a_start_counts_whose_gate_calls_before_the_stop_is_detected() -> None:
     world = waiting(1)
-    with_late_news(world, 5 * SEC)
+    with_late_updates(world, 5 * SEC)
     world.run(SEC)
     world["c"].news_usec = SEC
     systemctl(world, "c", "stop", "web")
@@ -228,7 +228,7 @@ def test_a_start_that_is_cancelled_with_a_second_provider_is_no_stop(instances: 
     world.run(3 * SEC)
     synodctl(world, "a", StartUnits(unit=u("web"), is_waiting=True))
     systemctl(world, "b", "stop", "db")
-    with_late_news(world, 3 * SEC)
+    with_late_updates(world, 3 * SEC)
     world.run(SEC)
     world.systemctl("c", "start", u("web"))
     world.run(msec * MSEC)
@@ -237,7 +237,7 @@ def test_a_start_that_is_cancelled_with_a_second_provider_is_no_stop(instances: 
 
 
 @BOTH
-def test_the_cluster_s_own_stop_of_what_is_down_is_no_word(instances: int) -> None:
+def test_the_cluster_s_own_stop_of_an_inactive_unit_is_no_request(instances: int) -> None:
     world = cluster(on("db", "b"), on("mail", "a"), on("web", "c", part_of="db mail", instances=instances))
     world.run(3 * SEC)
     for name in ("db", "mail", "web"):
@@ -260,7 +260,7 @@ def restarting_db(instances: int | None, key: str = "requires") -> World:
 @pytest.mark.parametrize("usec", [0, 500, 1000, 1500, 2000, 3000, 5000, SEC])
 @BOTH
 def test_a_stop_counts_that_cancels_a_start(instances: int, usec: int, key: str) -> None:
-    """Before the gate has asked, while its wish is on the way, and when that is in the log."""
+    """The stop comes before the gate's request, while that is proposed, and after it is committed."""
     world = restarting_db(instances, key)
     start = world.systemctl("c", "start", u("web"))
     world.run(usec)
@@ -270,7 +270,7 @@ def test_a_stop_counts_that_cancels_a_start(instances: int, usec: int, key: str)
 
 
 def at_the_gate(instances: int | None, *others: UnitSpec, **keys: object) -> World:
-    """Return a cluster in which a start of web waits for that of db, and has nothing to wish for."""
+    """Return a cluster in which a start of web waits for that of db, and needs no log entry."""
     web = on("web", "c", after="db", requires="db", instances=instances, **keys)
     world = cluster(on("db", "b"), web, *others)
     for spec in (*others, web):
@@ -296,7 +296,7 @@ def test_the_end_of_a_second_provider_is_no_stop(instances: int, kill_msec: int 
 
 @pytest.mark.parametrize(("verb", "place"), [("stop", ""), ("cancel", "c")])
 @BOTH
-def test_the_end_of_a_start_that_had_nothing_to_request_for(instances: int, verb: str, place: str) -> None:
+def test_the_end_of_a_start_that_needed_no_entry(instances: int, verb: str, place: str) -> None:
     world = at_the_gate(instances)
     systemctl(world, "c", verb, "web")
     assert after_db_is_back(world) == place
@@ -320,7 +320,7 @@ def test_nor_is_the_cluster_s_own_stop_of_a_start(instances: int) -> None:
 
 
 def test_nor_is_a_shutdown_that_cancels_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The agent hears of the job before it hears of the shutdown."""
+    """The agent learns of the job before it learns of the shutdown."""
     world = at_the_gate(1)
     monkeypatch.setattr(Departure, "shutdown_begun", lambda _: None)
     world["c"].services.shut_down(lambda: None)

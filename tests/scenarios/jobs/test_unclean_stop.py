@@ -55,7 +55,7 @@ def test_a_stop_of_a_start_that_the_cluster_has_made_is_not_undone(cause: str, i
 
 
 @ENDS
-def test_a_stop_is_no_fail_count(is_unclean: bool) -> None:
+def test_a_stop_does_not_raise_the_fail_count(is_unclean: bool) -> None:
     world = running(is_unclean=is_unclean, failure_limit=1)
     for node in "bab":
         synodctl(world, "c", MoveTo(unit=u("db"), node=NodeName(node)))

@@ -48,7 +48,7 @@ def pair(per_node: str = "", *up: str) -> World:
     return world
 
 
-def say(world: World, *commands: tuple[str, int]) -> Call:
+def run_commands(world: World, *commands: tuple[str, int]) -> Call:
     """Type verbs for web on its node, each followed by a pause; return the last call."""
     calls = []
     for verb, pause in commands:
@@ -64,11 +64,11 @@ def cut_off(world: World) -> None:
 @pytest.mark.parametrize("per_node", ["", "db"])
 @pytest.mark.parametrize("up", [(), ("db",), ("db", "other")])
 def test_a_start_is_stopped_at_any_moment(per_node: str, up: tuple[str, ...]) -> None:
-    """With another unit up the fuse burns already, and the gate opens with the commit."""
+    """With another unit up the watchdog is armed already, and the gate opens with the commit."""
     wrong = []
     for later_usec in MOMENTS:
         world = pair(per_node, *up)
-        say(world, ("start", later_usec), ("stop", SEC))
+        run_commands(world, ("start", later_usec), ("stop", SEC))
         if where(world, "web") or said(world["c"], MessageId.UNIT_STARTED, "web"):
             wrong.append(later_usec)
     assert not wrong
@@ -77,11 +77,11 @@ def test_a_start_is_stopped_at_any_moment(per_node: str, up: tuple[str, ...]) ->
 @pytest.mark.parametrize("up", [(), ("db",)])
 @pytest.mark.parametrize("stop_usec", [MSEC // 2, 3 * MSEC, 50 * MSEC])
 def test_a_start_right_after_that_stop_is_made(up: tuple[str, ...], stop_usec: int) -> None:
-    """The stop comes before the gate has asked, before the log has its wish, and after that."""
+    """The stop comes before the gate's request, before that is committed, and afterwards."""
     wrong = []
     for later_usec in range(MSEC // 2, 8 * MSEC, MSEC):
         world = pair("", *up)
-        call = say(world, ("start", stop_usec), ("stop", later_usec), ("start", SEC))
+        call = run_commands(world, ("start", stop_usec), ("stop", later_usec), ("start", SEC))
         is_lost = where(world, "web") != "c"
         # As synod-unit(5) says: the unit is up, and the agent has yet to close its gate for the stop.
         premise(not is_lost or call.ended > call.begun, "the start has to ask at the gate")
@@ -92,16 +92,16 @@ def test_a_start_right_after_that_stop_is_made(up: tuple[str, ...], stop_usec: i
 
 def test_a_gate_without_a_start_does_not_stay_for_long() -> None:
     world = pair()
-    say(world, ("start", 50 * MSEC), ("stop", 500 * MSEC))
+    run_commands(world, ("start", 50 * MSEC), ("stop", 500 * MSEC))
     assert gate_text(world["c"], "web") == ["its start was called off"]
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_what_has_begun_unseen_is_stopped_and_takes_its_parts_along(seed: int) -> None:
+def test_a_unit_that_has_begun_unseen_is_stopped_with_its_parts(seed: int) -> None:
     world = cluster(on("web", "c"), on("part", "b", part_of="web"), seed=seed)
     systemctl(world, "b", "start", "part")
     behave(world, "web", start_usec=SEC, stop_usec=MSEC // 10)
-    say(world, ("start", 50 * MSEC), ("stop", SEC))
+    run_commands(world, ("start", 50 * MSEC), ("stop", SEC))
     assert where(world, "web") + where(world, "part") == ""
 
 
@@ -110,7 +110,7 @@ def test_what_has_begun_unseen_is_stopped_and_takes_its_parts_along(seed: int) -
 def test_a_start_is_stopped_without_a_quorum(up: tuple[str, ...], pause: int) -> None:
     world = pair("", *up)
     cut_off(world)
-    say(world, ("start", pause), ("stop", pause))
+    run_commands(world, ("start", pause), ("stop", pause))
     world.network.heal_all()
     world.run(5 * SEC)
     assert (row(world, "web").desired, world["c"].services.runs(u("web"))) == (Desired.STOPPED, 0)
@@ -121,7 +121,7 @@ def test_a_start_is_stopped_without_a_quorum(up: tuple[str, ...], pause: int) ->
 def test_a_stop_without_a_quorum_does_not_undo_a_later_start(verb: str, pause: int) -> None:
     world = pair("", "web")
     cut_off(world)
-    call = say(world, ("stop", pause), (verb, pause))
+    call = run_commands(world, ("stop", pause), (verb, pause))
     world.network.heal_all()
     world.run(10 * SEC)
     assert where(world, "web") == "c"
@@ -130,38 +130,38 @@ def test_a_stop_without_a_quorum_does_not_undo_a_later_start(verb: str, pause: i
 
 
 @pytest.mark.parametrize("pause", PAUSES)
-def test_nor_does_a_start_that_is_being_taken_back(pause: int) -> None:
+def test_a_start_that_is_being_reverted_does_not_undo_a_later_start(pause: int) -> None:
     world = pair()
     behave(world, "db", start_usec=SEC)
-    say(world, ("start", 200 * MSEC))
+    run_commands(world, ("start", 200 * MSEC))
     cut_off(world)
-    call = say(world, ("stop", pause), ("start", pause))
+    call = run_commands(world, ("stop", pause), ("start", pause))
     world.network.heal_all()
     world.run(10 * SEC)
     assert (call.status, where(world, "web")) == (0, "c")
 
 
 def test_a_start_that_joins_a_gate_just_before_the_log_has_the_request_is_made() -> None:
-    """News of a start are put off: PID 1 has to be asked."""
+    """Updates about a start are delayed, so the agent must read the unit."""
     world = pair()
     cut_off(world)
-    say(world, ("start", 50 * MSEC), ("stop", 50 * MSEC))
+    run_commands(world, ("start", 50 * MSEC), ("stop", 50 * MSEC))
     world.network.heal_all()
-    world.run_until(lambda: row(world, "web").is_wanted, "the leader has the wish")
-    call = say(world, ("start", 2 * SEC))
+    world.run_until(lambda: row(world, "web").is_wanted, "the leader has committed the start")
+    call = run_commands(world, ("start", 2 * SEC))
     assert (call.status, where(world, "web")) == (0, "c")
 
 
 def test_a_start_that_joins_a_gate_at_the_end_of_its_stay_is_made() -> None:
-    """Its news would come after the answer."""
+    """The update about that start would arrive after the reply."""
     world = pair()
-    call = say(world, ("start", 50 * MSEC), ("stop", LINGER_USEC - 40 * MSEC), ("start", SEC))
+    call = run_commands(world, ("start", 50 * MSEC), ("stop", LINGER_USEC - 40 * MSEC), ("start", SEC))
     assert (call.status, where(world, "web")) == (0, "c")
 
 
 def test_a_gate_that_stays_does_not_hold_up_a_start_from_another_node() -> None:
     world = pair()
-    say(world, ("start", 50 * MSEC), ("stop", 100 * MSEC))
+    run_commands(world, ("start", 50 * MSEC), ("stop", 100 * MSEC))
     world.systemctl("a", "start", u("web"))
     world.run(60 * MSEC)
     assert where(world, "web") == "c"
@@ -169,16 +169,16 @@ def test_a_gate_that_stays_does_not_hold_up_a_start_from_another_node() -> None:
 
 def test_a_gate_that_has_hung_up_is_forgotten() -> None:
     world = pair()
-    say(world, ("start", 50 * MSEC), ("stop", 100 * MSEC))
+    run_commands(world, ("start", 50 * MSEC), ("stop", 100 * MSEC))
     world.wait(world.systemctl("c", "stop", gate_of(u("web"))))
     lines: list[str] = []
     world.say = lines.append
-    say(world, ("start", SEC))
+    run_commands(world, ("start", SEC))
     assert sum("c -> Reply(" in line for line in lines) == 1, "to the new gate alone: db is up"
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit(seed: int) -> None:
+def test_a_start_that_replaces_a_stop_arrives_before_the_cluster_stops_the_unit(seed: int) -> None:
     """From when the gate is closed: before that nobody hears of the start, see synod-unit(5)."""
     wrong = []
     for later_usec in range(0, 7 * MSEC, MSEC):
@@ -189,7 +189,7 @@ def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit
         world.systemctl("c", "stop", u("web"))
         world.run_until(partial(eq, gates, {}), "it is closed")
         world.run(later_usec)
-        say(world, ("start", 3 * SEC))
+        run_commands(world, ("start", 3 * SEC))
         if where(world, "web") != "c":
             wrong.append(later_usec)
     assert not wrong
@@ -198,32 +198,32 @@ def test_a_start_that_replaces_a_stop_is_heard_before_the_cluster_stops_the_unit
 def test_a_gate_that_never_asks_does_not_hold_up_the_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     world = pair("", "web")
     monkeypatch.setattr(StartRequests, "handle", lambda *_: None)
-    say(world, ("stop", 5 * MSEC), ("start", COMMIT_USEC - SEC))
+    run_commands(world, ("stop", 5 * MSEC), ("start", COMMIT_USEC - SEC))
     premise(where(world, "web") == "c", "the start has replaced the stop")
     world.run(2 * SEC)
     assert where(world, "web") == ""
 
 
-def test_nor_does_it_hold_up_what_the_end_of_the_lease_stops() -> None:
+def test_a_gate_that_never_asks_does_not_hold_up_a_stop_on_lease_expiry() -> None:
     world = cluster(on("web", "c"), on("front", "b", requires="web", after="web"))
     systemctl(world, "b", "start", "front")
     behave(world, "front", stop_usec=10 * SEC)
-    say(world, ("stop", 100 * MSEC))
+    run_commands(world, ("stop", 100 * MSEC))
     cut_off(world)
     world.run(1400 * MSEC)
-    say(world, ("start", 10 * MSEC))
+    run_commands(world, ("start", 10 * MSEC))
     premise(where(world, "web") == "c", "the start has replaced the stop")
     world.run(SEC)
     assert where(world, "web") == ""
 
 
-def test_a_stop_that_a_word_from_elsewhere_overtakes_is_no_end() -> None:
+def test_a_stop_that_another_node_s_request_supersedes_is_no_exit() -> None:
     """Seed 38211: the unit counted as finished, and what required it went on without it."""
     world = cluster(on("web", "c"), on("front", "b", requires="web", after="web"))
     systemctl(world, "c", "start", "web")
     world.run(SEC)
     cut_off(world)
-    say(world, ("stop", 50 * MSEC))
+    run_commands(world, ("stop", 50 * MSEC))
     world.systemctl("b", "start", u("front"))
     world.run(100 * MSEC)
     world.network.heal_all()
@@ -234,10 +234,10 @@ def test_a_stop_that_a_word_from_elsewhere_overtakes_is_no_end() -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_start_that_is_stopped_past_its_gate_was_not_skipped(seed: int) -> None:
-    """Seed 44300: it counted as done, and what required it started. The wish is that of the other unit."""
+    """Seed 44300: it counted as done, and its dependent started. The request is for the other unit."""
     db = on("db", "b", after="disk")
     world = cluster(db, on("web", "c", requires="db", after="db"), on("other", "b"), seed=seed)
-    systemctl(world, "b", "start", "other")  # the fuse burns, so the gate opens with the grant
+    systemctl(world, "b", "start", "other")  # the watchdog is armed, so the gate opens with the grant
     world["b"].files.plain[u("disk")] = None
     behave(world, "disk", start_usec=2 * SEC)
     world.systemctl("b", "start", u("disk"))

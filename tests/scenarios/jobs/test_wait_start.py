@@ -18,7 +18,7 @@ def start(world: World) -> Call:
     ("b", {"is_skipped": True}, (ExitStatus.SUCCESS, "db.service was skipped for a condition on b")),
     (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service ran, and has ended on a, b")),
 ])  # fmt: skip
-def test_an_instance_that_does_not_come_up_is_told_of(
+def test_an_instance_that_does_not_come_up_is_reported(
     node: str | None, behaviour: dict[str, int], answer: tuple[int, str]
 ) -> None:
     world = cluster(on("db", "a", "b", instances=None))
@@ -40,15 +40,15 @@ def test_an_end_that_no_agent_saw_is_unknown() -> None:
     assert (world.wait(call).status, call.answer) == (ExitStatus.OUTCOME_UNKNOWN, unknown)
 
 
-@pytest.mark.parametrize("slow", ["db", "cache", "rival"])
+@pytest.mark.parametrize("slow", ["db", "cache", "other"])
 @pytest.mark.parametrize("seed", range(2))
 def test_the_end_of_the_run_before_is_not_taken_for_it(slow: str, seed: int) -> None:
     db = on("db", "a", "b", instances=None, wants="cache", after="cache")
-    world = cluster(db, on("cache", "c"), on("rival", "c", conflicts="db"), seed=seed)
+    world = cluster(db, on("cache", "c"), on("other", "c", conflicts="db"), seed=seed)
     world.run(3 * SEC)
     assert start(world).status == 0
     world.run(SEC)
-    if slow == "rival":
+    if slow == "other":
         behave(world, slow, stop_usec=4 * SEC)
         assert systemctl(world, "c", "start", slow).status == 0
     else:
@@ -60,7 +60,7 @@ def test_the_end_of_the_run_before_is_not_taken_for_it(slow: str, seed: int) -> 
 
 @pytest.mark.parametrize("behaviour", ["is_brief", "is_skipped"])
 @pytest.mark.parametrize("instances", [1, None])
-def test_what_only_wants_it_starts_when_all_have_ended(behaviour: str, instances: int | None) -> None:
+def test_a_unit_that_only_wants_it_starts_when_all_have_ended(behaviour: str, instances: int | None) -> None:
     web = on("web", "c", wants="db", after="db", instances=instances)
     world = cluster(on("db", "a", "b", instances=None), web)
     world.run(3 * SEC)
@@ -71,10 +71,10 @@ def test_what_only_wants_it_starts_when_all_have_ended(behaviour: str, instances
 
 
 def test_an_instance_that_waits_for_its_conflicting_unit_has_not_ended() -> None:
-    """With the news of the rival its node says again that the instance is down."""
-    world = cluster(on("db", "a", instances=None), on("rival", "a", conflicts="db"))
+    """When its node reports the conflicting unit, it also reports the instance as down again."""
+    world = cluster(on("db", "a", instances=None), on("other", "a", conflicts="db"))
     assert start(world).status == 0
-    assert systemctl(world, "a", "start", "rival").status == 0
+    assert systemctl(world, "a", "start", "other").status == 0
     world.run(SEC)
-    behave(world, "rival", stop_usec=4 * SEC)
+    behave(world, "other", stop_usec=4 * SEC)
     assert (start(world).status, where(world, "db")) == (0, "a")

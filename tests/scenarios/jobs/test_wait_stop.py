@@ -32,7 +32,7 @@ def test_it_waits_for_the_slowest_instance(rest: int) -> None:
         assert systemctl(world, "b", "start", "db").status == 0
 
 
-def test_what_runs_on_a_lost_node_is_unknown() -> None:
+def test_the_state_of_an_instance_on_a_lost_node_is_unknown() -> None:
     world = per_node("a", "b")
     world["b"].power_cut()
     world.run(SEC)
@@ -62,7 +62,7 @@ def test_a_node_without_an_instance_is_not_waited_for(how: str) -> None:
 
 
 @pytest.mark.parametrize("instances", [1, None])
-def test_who_waits_for_a_stop_is_told_when_a_start_takes_its_place(instances: int | None) -> None:
+def test_the_wait_ends_when_a_start_supersedes_the_stop(instances: int | None) -> None:
     world = cluster(on("db", "a", instances=instances), on("web", "b", requires="db", after="db"))
     behave(world, "web", stop_usec=3 * SEC)
     assert systemctl(world, "b", "start", "web").status == 0
@@ -77,7 +77,7 @@ def test_who_waits_for_a_stop_is_told_when_a_start_takes_its_place(instances: in
     (1, (0, "")),
     (None, (1, "the stop of db.service was cancelled: web.service upholds it")),
 ])  # fmt: skip
-def test_who_waits_for_the_stop_of_what_is_upheld(instances: int | None, answer: tuple[int, str]) -> None:
+def test_the_wait_for_the_stop_of_an_upheld_unit(instances: int | None, answer: tuple[int, str]) -> None:
     world = cluster(on("db", "a", instances=instances), on("web", "b", upholds="db"))
     assert systemctl(world, "b", "start", "web").status == 0
     world.run(SEC)
