@@ -8,7 +8,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.context.view import NodeView
-from synod.engine.dependencies.stop_barrier import NOBODY
+from synod.engine.dependencies.stop_barrier import NO_CLIENT
 from synod.engine.jobs.cancel import LINGER_USEC
 from synod.engine.jobs.stale_awaits import StaleAwaits
 from synod.engine.protocol.requests import Drain, GateRequest, StopUnits
