@@ -84,7 +84,7 @@ class Cancellations:
             return
         seen = self._view.observed(unit)
         if seen.is_gone and seen.was_skipped:
-            self._exclusive.forgive(unit)
+            self._exclusive.reset_run(unit)
         self._view.outbox.enqueue([unit])
 
     def _revert_if_canceled(self, gate: PendingGate) -> bool:

@@ -281,7 +281,7 @@ class StartRequests:
         if self.cancellations.is_rechecking(gate):
             return
         if self._exclusive.is_open(unit):
-            self._exclusive.passed(unit)
+            self._exclusive.gate_passed(unit)
             self.cancellations.passed(gate)
             self.waiters.end(gate, ExitStatus.SUCCESS, "")
         elif is_tied(self._view, unit):

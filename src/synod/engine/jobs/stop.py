@@ -257,7 +257,7 @@ class StopRequests:
                 why = change.refusal if change is not None else "no quorum for too long"
                 text = f"The stop of '{unit}' was dropped: {why}."
                 self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
-            self._exclusive.forgive(unit)  # also on success: a start may be applied in the same step
+            self._exclusive.reset_run(unit)  # also on success: a start may be applied in the same step
 
         # Always with a revision: a request that was committed in the meantime is newer than this stop.
         set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)

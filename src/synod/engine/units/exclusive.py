@@ -417,7 +417,7 @@ class ExclusiveController:
         """Whether the gate of a unit is open."""
         return unit in self._view.open_gates
 
-    def passed(self, unit: UnitName) -> None:
+    def gate_passed(self, unit: UnitName) -> None:
         """Note that a start has waited at the gate until it was open."""
         if unit in self._runs:
             self._runs[unit].attempt.note_gate_passed()
@@ -427,7 +427,7 @@ class ExclusiveController:
         run = self._runs.get(unit)
         return run is not None and run.is_starting
 
-    def forgive(self, unit: UnitName) -> None:
+    def reset_run(self, unit: UnitName) -> None:
         """Reset the run after a stop that a later request may supersede: the stop is not an exit."""
         run = self._runs.get(unit)
         if run is not None:
