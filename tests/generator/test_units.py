@@ -59,7 +59,7 @@ def test_every_unit(name):
 
 @pytest.mark.parametrize("name", [*WAITERS, "synod.service", "synod-fuse.service"])
 def test_no_start_limit(name):
-    """Race 8; and of the fuse: a refused renewal would switch it off."""
+    """Race 8. For the watchdog unit, a refused renewal would disarm it."""
     assert load(name).value("Unit", "StartLimitIntervalSec") == "0"
 
 

@@ -23,7 +23,7 @@ class FuzzRun(World):
 
     def rage(self, troubles: int) -> None:
         for host in self.hosts.values():
-            host.trouble = 1 << 62  # in a storm everyone may seem dead
+            host.trouble = 1 << 62  # in a fuzz run any node may seem dead
         self.boot_all()
         for _ in range(troubles):
             self.run(self.rng.choice([10, 300, 1000, 3000, 9000]) * MSEC)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.placement: wishes about other units."""
+"""synod.model.placement: affinities to other units."""
 
 import pytest
 

@@ -210,7 +210,7 @@ class _Reader:
         return mention.value != self.unit
 
     def extend_terms(self, assignment: Assignment, file: str) -> None:
-        """Add conditions or wishes; of two wishes about the same the later one counts."""
+        """Add conditions or preferences; of two preferences with the same subject the later one counts."""
         key, parse = assignment.key, TERM_KEYS[assignment.key][1]
         terms, names = self.terms.setdefault(key, {}), self.lists.setdefault(key, {})
         if not assignment.value:

@@ -74,7 +74,7 @@ class SetAttribute:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Leave:
-    """This node is about to fall silent on purpose: say farewell. Done once the deadline is None."""
+    """This node is leaving on purpose: announce its departure. Finished once the deadline is None."""
 
 
 Event = (Tick | PacketReceived | StreamHeard | StreamLost | LinkMonitor | MemberAdded | MemberRemoved

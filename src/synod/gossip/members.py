@@ -28,7 +28,7 @@ class Status(Enum):
     """It did not refute in time; only itself can change that."""
 
     LEFT = "left"
-    """It said farewell, and is not missed."""
+    """The member announced its departure, so its silence is not a failure."""
 
     @property
     def rank(self) -> int:

@@ -88,7 +88,7 @@ class Suspect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Faulty:
-    """``accuser`` waited in vain for a refutation; where it is the node itself, it says farewell."""
+    """``accuser`` got no refutation in time; if it is the node itself, this announces its departure."""
 
     node: NodeName
     incarnation: int

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What this node says of itself: that it lives, its attributes, its farewell.
+"""This node's announcements about itself: that it is alive, its attributes, and its departure.
 
 Nobody else ever raises this node's incarnation. What others believe of it is either what it said, or an
 accusation, or what an earlier life of it said; each of the latter two is answered with an incarnation that
@@ -36,7 +36,7 @@ class Myself:
         self._state.queue.add(self.profile)
 
     def leave(self) -> None:
-        """Say farewell."""
+        """Announce this node's departure."""
         self.is_leaving = True
         self._state.queue.add(self.rumour)
 

@@ -53,7 +53,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FallbackChange:
-    """Backstops that were written or removed; each takes effect at the next daemon-reload."""
+    """Fallback drop-ins that were written or removed; each takes effect at the next daemon-reload."""
 
     written: tuple[UnitName, ...]
     removed: tuple[UnitName, ...]
@@ -125,7 +125,7 @@ class Generated:
         return FallbackChange(written=written, removed=removed)
 
     def forget(self) -> None:
-        """Remove copies, repairs and backstops: this node is no member any more, no unit is gated."""
+        """Remove copies, repairs and fallback drop-ins: this node has left, so no unit is gated."""
         with self._writing:
             self._forget()
 

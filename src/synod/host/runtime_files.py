@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The files in /run/synod that PID 1 looks at before it starts an annotated unit.
 
-It writes, removes and lists them; when a grant may be written or must go is decided elsewhere (fuse and
-commit come first). They are regular files put in place by rename: a condition on a dangling symbolic link
-fails on systemd 252 and passes on 257. Nothing is synced to disk: /run ends with the boot, and a grant must
-not outlive it. Source: systemd.unit(5), ConditionPathExists=.
+This module writes, removes and lists them; the engine decides when a grant may be written (after the commit,
+with the watchdog armed) or must go. They are regular files put in place by rename: a condition on a dangling
+symbolic link fails on systemd 252 and passes on 257. Nothing is synced to disk: /run ends with the boot, and
+a grant must not outlive it. Source: systemd.unit(5), ConditionPathExists=.
 """
 
 import contextlib
@@ -112,7 +112,7 @@ class GateFiles:
         self._write(_entry(self._paths.stops, unit), "")
 
     def unmark_stop(self, unit: UnitName) -> None:
-        """Take the next stop job of a unit for somebody's wish again."""
+        """Treat the next stop job of a unit as a user's stop request again."""
         self._remove(_entry(self._paths.stops, unit))
 
     def stops(self) -> tuple[UnitName, ...]:
@@ -120,7 +120,7 @@ class GateFiles:
         return tuple(_list(self._paths.stops))
 
     def write_saved_state(self, unit: UnitName, saved_state: SavedState) -> None:
-        """Leave a memo for the next agent of this boot."""
+        """Save a unit's state for the next agent of this boot."""
         self._write(_entry(self._paths.saved_states, unit), format_saved_state(saved_state))
 
     def saved_states(self) -> dict[UnitName, SavedState]:
@@ -129,7 +129,7 @@ class GateFiles:
         return {unit: record for unit, path in files if (record := parse_saved_state(_text(path) or ""))}
 
     def remove_saved_states(self) -> None:
-        """Forget all memos: their revisions mean nothing in another cluster."""
+        """Remove all saved states: their revisions mean nothing in another cluster."""
         for path in _list(self._paths.saved_states).values():
             self._remove(path)
 

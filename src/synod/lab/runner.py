@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The process behind each node (``python3 -m synod.lab.runner``): boots it, and again when it resets itself.
 
-A reset is any end but an orderly poweroff: reboot(2), a fuse that blows, a crash of PID 1. The runner ends
+A reset is any end but an orderly poweroff: reboot(2), an expired watchdog, a crash of PID 1. The runner ends
 with the node or with the lab, whichever is first, and is itself in the node's control group, so that it
-cannot be forgotten. Resets are not power losses: the kernel closes the dying processes' sockets, and peers
+cannot be left behind. Resets are not power losses: the kernel closes the dying processes' sockets, and peers
 see that.
 """
 

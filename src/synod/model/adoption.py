@@ -105,7 +105,7 @@ def _may_be_running(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) ->
 
 
 def is_per_node(row: Row, node: NodeName, specs: SpecIndex) -> bool:
-    """Whether a node's own annotation allows any number of copies: there it starts without grant or fuse."""
+    """Whether a node's own annotation makes the unit per-node: it then needs no grant and no watchdog."""
     text = row.reports.get(node)
     return text is not None and not specs.get(text).is_exclusive
 

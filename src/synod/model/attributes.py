@@ -1,13 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Attributes of nodes, and what annotations say about them: conditions (Where=) and preferences (Prefer=).
+"""Node attributes, the conditions (Where=) and preferences (Prefer=) on them, and cluster properties.
 
-Decides when a condition holds and what a score is; refuses to know nodes, and how files write either.
-Scores are integers within +-1000000, of which the ends mean "always" and "never", as in Pacemaker.
+Defines when a condition holds and what a score is; knows neither nodes nor file syntax. Scores are integers
+within +-1000000, whose bounds mean "always" and "never", as in Pacemaker.
 
-Properties of the whole cluster: what administrators choose for all units together.
-
-Decides which there are and what they take. The log keeps whatever was said of them: nodes of different
-versions have to make the same of an entry, and so each looks only when it makes use of a property.
+Cluster properties are settings that apply to all units. The log stores any value, because nodes of different
+versions must apply an entry identically; a node validates a property only when it uses it.
 """
 
 import re

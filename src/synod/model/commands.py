@@ -1,12 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the ordered log replicates: one frozen dataclass per command.
+"""The commands that the ordered log replicates, one frozen dataclass each, and their encoding as bytes.
 
-The order of fields is part of the format, see ``payload``: new ones go last, with a default.
-
-Commands as bytes: the payload of the log's entries.
-
-Tags and field order are the format on disk and on the wire: new fields go last, with a default; a tag is
-never used again.
+Tags and field order are the format on disk and on the wire: add new fields last, with a default, and never
+reuse a tag.
 """
 
 from dataclasses import dataclass
@@ -55,7 +51,7 @@ class StopReason(StrEnum):
     STOPPED = "stopped"
     FAILED = "failed"
     FINISHED = "finished"
-    """It ended by itself or its start was cancelled: nobody starts it again without a new wish."""
+    """The unit exited by itself or its start was cancelled: it stays down until a new start request."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,12 +95,12 @@ class SetNode:
     state: NodeState
     boot: str = ""
     has_watchdog: bool | None = None
-    """Whether the node resets itself when it cannot renew its lease: then its silence ends (safety section
-    3). None leaves it as it is; a new incarnation has a fuse until it says otherwise.
+    """Whether the node resets itself when it cannot renew its lease, which bounds the takeover time (safety
+    section 3). None leaves the value unchanged; a new incarnation has a watchdog until it reports otherwise.
     """
     since: int | None = None
-    """Take effect only while this entry is the last one about the node's state: a promise must not come true
-    after a farewell.
+    """Take effect only while this entry is the latest about the node's state: a delayed command must not
+    take effect after the node's departure.
     """
     lease_usec: int = 0
     """How long a lease the node asks for (LeaseSec=); see NodeRow."""
@@ -177,9 +173,9 @@ class SetDesired:
     node: NodeName
     """Where it was said."""
     revision: int | None = None
-    """Take effect only when the row still has this revision (a wish that could not be committed in time)."""
+    """Take effect only if the row still has this revision; for a request that was not committed in time."""
     only_if_absent: bool = False
-    """Boot establishes a wish only where there is none."""
+    """A start at boot sets the desired state only if the unit has none yet."""
     only_if_unneeded: bool = False
     """Nobody has said it: the leader sees that nothing needs a unit with StopWhenUnneeded=."""
     is_canceled: bool = False
@@ -283,7 +279,7 @@ class Proof(StrEnum):
     DEVICE = "device"
     """A fence device confirmed it."""
     LEASE = "lease"
-    """Its lease ran out, and with it its fuse."""
+    """The node's lease has expired, so its watchdog has reset it."""
     OPERATOR = "operator"
     """An administrator gave their word."""
 

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Grants as the log has them: given and taken back by a plan, void when their node's incarnation is gone.
+"""Grants and start locks in the replicated state.
 
-Decides nothing of its own accord, see the laws of ``state``.
+A plan gives and revokes grants, and a grant is void once its node's incarnation has ended. This module takes
+no decision of its own; see the laws in ``state``.
 
-Turns: of units that must not start at the same time (Serialize=) one after the other gets the log's word.
+Units that must not start at the same time (Serialize=) take a start lock in the log, one after the other.
 
-Law 1: a turn belongs to a grant. It ends when its holder says so, and with the grant: then nothing starts.
-Law 2: nobody takes a turn while another unit has one that either of the two has Serialize= of.
-Law 3: the instances of one unit do not wait for each other: one of a quorum is not ready without a second.
+Law 1: a start lock belongs to a grant. It ends when its holder releases it, or with the grant, without which
+       nothing starts.
+Law 2: a unit cannot take the lock while another unit holds one and either names the other in Serialize=.
+Law 3: instances of one unit do not wait for each other: a member of a quorum is not ready without a second.
 """
 
 from collections.abc import Iterable, Mapping
@@ -91,7 +93,7 @@ def void(
         if lost_at is not None and (is_free or row.found.get(node, 0) > lost_at):
             row.observed[node] = adoption.UNHEARD
             continue
-        was_in_the_way = row.observed.pop(node, "inactive") not in DOWN_STATES  # of a rival, for one
+        was_in_the_way = row.observed.pop(node, "inactive") not in DOWN_STATES  # for example, of a conflict
         if row.found.pop(node, None) is not None or (was_in_the_way and grant is None):
             units.append(unit)
     return units

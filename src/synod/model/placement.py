@@ -1,17 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Room: what an instance takes of a node (Uses=), and over what instances are spread (Spread=).
+"""The value types of placement settings. They do not know where any unit runs.
 
-Decides how much a node has, and who belongs to a set; refuses to know where anything is. Source:
-synod-unit(5), "Placement".
+- Use, Spread: how much of a node's capacity an instance takes (Uses=), and over which sets of nodes
+  instances are spread (Spread=).
+- Affinity: a preference to run with (PreferWith=) or apart from (PreferApart=) another unit. Its score is
+  finite; mandatory constraints have other keys.
+- Share: which instances of a provider count, and how many are required, as in ``zone=a/db.service+2``.
 
-Company: a unit that another one would rather be with (PreferWith=), or apart from (PreferApart=).
-
-Decides how much that may count: less than what must be, for which there are other keys. Source:
-synod-unit(5), "Placement".
-
-Which instances of a unit count for another one, and how many it takes: ``zone=a/db.service+2``.
-
-Decides nothing about where they run. Source: synod-unit(5), "Instances and nodes".
+Source: synod-unit(5), "Placement" and "Instances and nodes".
 """
 
 from dataclasses import dataclass

@@ -69,7 +69,7 @@ class FailCount:
 
 @dataclass(slots=True, kw_only=True)
 class Row:
-    """What the ledger holds for one unit."""
+    """The replicated state of one unit."""
 
     unit: UnitName
     spec: UnitSpec | None = None
@@ -78,7 +78,7 @@ class Row:
     """Digest of the annotation on each node that has the unit."""
     desired: Desired | None = None
     revision: int = 0
-    """Index of the last wish."""
+    """Log index of the last start or stop request."""
     grants: dict[int, Grant] = field(default_factory=dict)
     pin: NodeName | None = None
     """Where the last ``move`` sent it."""
@@ -286,7 +286,7 @@ class Row:
 
 @dataclass(slots=True, kw_only=True)
 class NodeRow:
-    """What the ledger holds for one node."""
+    """The replicated state of one node."""
 
     name: NodeName
     address: str
@@ -311,7 +311,7 @@ class NodeRow:
     """
 
     def take_word(self, command: SetNode) -> None:
-        """Note what the node says of its incarnation, its fuse and its lease."""
+        """Record the incarnation, the watchdog setting and the lease that the node reports."""
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC
         if command.has_watchdog is not None:

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """What a unit's ``[X-Synod]`` annotation asks for, checked once and frozen.
 
-Decides nothing: it is the sentence that the ledger adopts, the planner obeys and nodes compare by digest. It
-refuses to know files, sections and line numbers; reading them is ``synod.config``'s. Keys: synod-unit(5).
+The log adopts a spec, the planner follows it, and nodes compare specs by digest. Files, sections and line
+numbers belong to ``synod.config``. Keys: synod-unit(5).
 """
 
 import hashlib
@@ -24,7 +24,7 @@ warm caches are; what fails three times within the span above is not cured by th
 """
 FAILURE_LIMIT_MAX: Final = 1000
 STICKINESS_DEFAULT: Final = 1
-"""Enough to stay where nothing else speaks, so that nothing moves without a reason; less than any wish."""
+"""Keeps a unit in place when nothing else matters, and is smaller than any preference."""
 INSTANCES_MAX: Final = 1024
 NAMES_MAX: Final = 1024
 """Names that one list may hold; a longer one is a mistake, and would be copied to every node."""
@@ -116,7 +116,7 @@ class UnitSpec:
     stops_without_ticket: bool = True
     """Whether it is stopped when one of them is revoked."""
     has_influence: bool = True
-    """Whether its wishes still count for those that it goes with when these have been up."""
+    """Whether its preferences still count for the units it is colocated with, once those have been up."""
     when_failed: Reaction = Reaction.RECOVER
     fences_when_stuck: bool = False
     """Whether its node is reset when it cannot be stopped there."""

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Specs kept once however many nodes report them, and their edges indexed from the provider's side.
+"""Indexes of unit specs, and the splitting of a large report of specs into log entries.
 
-Which annotations go into the log together, when a node has many to report.
+A spec is stored once however many nodes report it, and its edges are indexed by provider.
 
-All nodes stand still while they apply an entry, 0.1 s for 1,000 annotations, and leases are not renewed. But
-a wish may come between two entries: so a unit is never reported before what its start has to reckon with.
+Every node is blocked while it applies an entry (0.1 s for 1,000 annotations) and renews no lease meanwhile,
+so large reports are split. A start request may be committed between two pieces, so a unit is never reported
+before the units that its start must take into account.
 """
 
 from collections.abc import Mapping, Sequence

@@ -4,7 +4,7 @@
 Law 1: apply() depends on the state, the command and its index, and on nothing else; replay reproduces it.
 Law 2: a grant is made by a plan and ended by the holder's proof, by proof that its incarnation is gone, by a
        new incarnation, or by its removal; nothing else touches it (safety rules 2.1 to 2.3).
-Law 3: replicas decide nothing: placement comes as a Plan from the leader, or with the Wish for a start,
+Law 3: replicas decide nothing: placement comes as a Plan from the leader, or with the SetDesired of a start,
        bound to the state that it was computed from.
 
 The state is one mutable object with one owner, engine.Node: a copy per entry would cost in proportion to the
@@ -174,7 +174,7 @@ class ClusterState:
     # Cluster and nodes
 
     def _hear(self, command: SetTicket | Pause | SetProperty | CloseLog, index: int) -> tuple[UnitName, ...]:
-        """Take a word about the whole cluster; return the units that it concerns."""
+        """Apply a command about the whole cluster; return the units that it concerns."""
         match command:
             case SetTicket():
                 return take_word(self.tickets, self.rows, command, index)
@@ -336,7 +336,7 @@ class ClusterState:
         note_lacks(row, self.tickets)
         return Change(units=(command.unit,))
 
-    # Wishes, plans and proofs
+    # Desired states, plans and proofs
 
     def _set_desired(self, command: SetDesired, index: int) -> Change:
         row = self.rows.get(command.unit)
@@ -410,7 +410,7 @@ class ClusterState:
     # Questions
 
     def absence(self, unit: UnitName) -> str:
-        """Say why a unit cannot be wished for."""
+        """Return the reason why a unit's desired state cannot be set."""
         row = self.rows.get(unit)
         if row is None or not row.reports:
             return (

@@ -1,15 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What one entry makes of what is wanted: the dependencies of systemd.unit(5) that the log decides.
+"""Applies one log entry to the desired states: the dependencies of systemd.unit(5) that the log resolves.
 
-Law 1: a start wants, and a stop stops, what such a job of PID 1 would reach: one word, said of them all.
-Law 2: what goes down with another unit stays wanted. Where it could run without that one, or has run on
-       after its end, it is *held*, until one of the two is started (safety rule 6.4).
-Law 3: what follows from an end comes to an end itself. A circle of OnFailure= and OnSuccess= is followed
-       CIRCLES_MAX times, and nothing is upheld that would stop what is wanted.
-
-What a stop reaches, as far as the log can tell, and whether what it holds is still held.
-
-A unit that needs one of several (RequiresAny=) is reached only from the last of them.
+Law 1: a start or stop request applies to every unit that the same job of PID 1 would reach. A stop reaches a
+       unit with RequiresAny= only from the last of its providers.
+Law 2: a unit that stops with another unit remains wanted. If it could run without that unit, or has outlived
+       it, it is *held* until one of the two is started (safety rule 6.4).
+Law 3: the consequences of an exit are finite. A cycle of OnFailure= and OnSuccess= is followed CIRCLES_MAX
+       times, and no unit is upheld whose start would stop a wanted unit.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
@@ -160,7 +157,7 @@ def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
 
 
 class Transaction:
-    """The wishes of one entry; ``touched`` lists the units that they reached."""
+    """The changes of desired state that one entry makes; ``touched`` lists the affected units."""
 
     def __init__(self, rows: Rows, edges: Edges, index: int) -> None:
         self._rows = rows
@@ -220,7 +217,7 @@ class Transaction:
             self.stop(conflicting)
 
     def say_stop(self, unit: UnitName, *, is_canceled: bool) -> None:
-        """Stop a unit on somebody's word: PID 1 carries out that job even if the unit is down.
+        """Stop a unit on a user's request: PID 1 carries out that job even if the unit is down.
 
         What requires one that has ended, or has yet to be recovered, has run on. No barrier will stop that
         now, so it is held; and anew by a second stop, for its node may not have heard of the first.
@@ -335,7 +332,7 @@ class Transaction:
             return False
         if not any(name in conflicts for name in pulled_in(rows, provider)):
             return False
-        # Whether a Requisite= runs, of this unit or of its rival, the log may not have heard yet.
+        # The log may not know yet whether a Requisite= of this unit or of the conflicting one runs.
         starts = (self._agree(unit, is_patient=is_patient)[0] for is_patient in (True, False))
         return all(found and provider not in found for found in starts)
 
@@ -389,7 +386,7 @@ class Transaction:
         return UnitName(""), ""
 
     def _loser(self, first: UnitName, second: UnitName, *, start: UnitName) -> tuple[UnitName, str]:
-        """Say which of two rivals is left out: of two that are only wanted, the one that the other names."""
+        """Choose which of two conflicting units is left out; if both are only wanted, the named one."""
         specs = filter(None, (self._rows[first].spec, self._rows[second].spec))
         naming = [spec.unit for spec in specs if first in spec.conflicts or second in spec.conflicts]
         is_beaten = naming == [second] and first not in self._reach(start, {}, is_strict=True)

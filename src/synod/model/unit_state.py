@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node sees of a unit, in systemd's words, and the names of the template units around it.
+"""A unit's local state in systemd's terms, the names of its helper units, and a tally of its jobs.
 
-How the jobs of a unit went, from the signals of PID 1: it forgets a unit that has done its work.
-
-The agent's watch and the simulator's keep the same tally: the engine is tried on what it will be told.
+Job results are tallied from PID 1's signals, because PID 1 unloads a unit that has finished. The agent and
+the simulator share the tally, so the engine is tested with the same input that it gets in production.
 """
 
 from dataclasses import dataclass

@@ -1,12 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The cluster's certificate authority: who may speak for which node.
 
-Decides what a certificate looks like and whether one proves a node's name. Refuses to know who is a member:
-that is the ledger's, which lists nodes and the fingerprints of their certificates (safety.md 4.6), and it
-is asked at every handshake. Hence streams do not look at a certificate's dates: a removed node is refused
-at once by the ledger, while a clock that jumps, or a board without one, must not cost the cluster its
-quorum. Dates are looked at when a node joins, and ``renewal_due`` says when a node should ask for its next
-certificate.
+This module defines the certificates and checks whether one proves a node's name. Membership is in the
+replicated state, which lists nodes with the fingerprints of their certificates (safety.md 4.6) and is
+consulted at every handshake. Streams therefore ignore a certificate's dates: a removed node is refused at
+once anyway, and a clock that jumps, or a board without a clock, must not cost the cluster its quorum. Dates
+are checked when a node joins, and ``renewal_due`` says when a node should request its next certificate.
 
 Profile: RFC 5280; P-256 and SHA-256, which every OpenSSL and every policy since 2012 accepts.
 """

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How a node becomes a member: it proves the cluster to itself, then itself to the cluster.
+"""The join protocol and its messages: a node authenticates the cluster, and then itself to the cluster.
 
-Decides the order of the conversation; refuses to know who may join: that is ``authorize``'s, which the agent
-gives and which spends the token through the log.
+This module fixes the order of the exchange, all of which is inside TLS. The agent's ``authorize`` decides
+who may join, and spends the token through the log.
 
 1. The node calls a member's port and asks, by ALPN, for ``synod-join/1``. It has no certificate and cannot
    verify any, so all it has is a channel to somebody.
@@ -15,13 +15,8 @@ gives and which spends the token through the log.
 A node that loses the connection after step 3 cannot know whether the token is spent; it asks again with the
 same key. ``authorize`` must answer the same request of the same key as it did the first time.
 
-Not covered: a removed node that sits in between still has its certificate, and a node that is just joining
-cannot ask the ledger. Tokens are therefore short-lived, and spent by their first use.
-
-What a joining node and a member say to each other, once each.
-
-The member greets with the authority's certificate; the node, having compared it with its token, asks; the
-member answers with a certificate or a refusal. All of it inside TLS; net/join.py says why in that order.
+Not covered: a removed node in the middle still has its certificate, and a joining node cannot consult the
+log. Tokens are therefore short-lived, and spent by their first use.
 """
 
 import asyncio

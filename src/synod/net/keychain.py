@@ -1,18 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The cluster's gossip keys on this node: where they come from, which are in force, how they are replaced.
+"""The cluster's gossip keys on this node: their origin, their rotation, and their encoding.
 
-Decides which of two rings is the newer. Refuses to know to whom a ring is told; that is the caller's, who
-tells it on proved streams only, to every member whenever a stream begins and whenever the ring changes.
+This module decides which of two key rings is newer. The caller distributes the ring, over authenticated
+streams only: to each member when a stream opens, and whenever the ring changes. Keys reach a node in no
+other way, whether it joins or the key is rotated.
 
-A cluster's first ring is of generation 1 and made where the cluster is founded. Every other node begins with
-one of its own, of generation 0, and has the cluster's as soon as it has its first stream; until then nobody
-understands it. Greater is newer: by generation, and where two nodes made rings of one generation, by the id
-of the first key; so all end at the same one, in whatever order they hear of them. There is no other way for
-a key to a node: none for joining, one for renewing.
+The founding node creates the cluster's first ring, of generation 1. Every other node starts with a private
+ring of generation 0, which no peer can read, and receives the cluster's ring over its first stream. Rings
+are ordered by generation and then by the id of their first key, so all nodes converge on one ring in
+whatever order they receive them.
 
-The cluster's gossip keys, as they lie on a disk and as they are handed over on a proved stream.
-
-One form for both: tags are never used again, new fields go last with a default (architecture, decision 16).
+Disk and wire use the same encoding: tags are never reused, and new fields go last with a default
+(architecture, decision 16).
 """
 
 import secrets

@@ -1,14 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The listening socket: takes callers through the handshake and hands them on.
+"""The listening socket: admits connections, runs the TLS handshake, and passes them on.
 
-Decides who may take how long to prove who it is. Refuses to know members: whoever shows a certificate of the
-authority goes to ``accept_peer``, whoever asks to join goes to ``accept_join``; nobody else is read one byte
-beyond the handshake, and nothing in clear is ever understood.
+The server does not know the members. A caller with a certificate of the authority goes to ``accept_peer``,
+and a caller that asks to join goes to ``accept_join``. From any other caller nothing is read beyond the
+handshake, and plain text is never interpreted.
 
-How many connections may exist whose other end has not proved who it is.
-
-Decides who may begin a handshake. Strangers share a limit and none of them can take all of it; the
-addresses of known nodes have room of their own, so that a flood of strangers does not keep members apart.
+Unauthenticated connections are limited in time and number. Unknown addresses share one limit, which no
+single address can exhaust. Addresses of known nodes have their own, so a flood cannot keep members apart.
 """
 
 import asyncio

@@ -39,7 +39,7 @@ from synod.net.sockets import connect, explain
 from synod.net.tls import ALPN_PEER, SERVER_NAME, client_context, peer_of
 
 IsAllowed = Callable[[NodeName, str], bool]
-"""Whether the ledger lists this node with a certificate of this fingerprint."""
+"""Whether the replicated state lists this node with a certificate of this fingerprint."""
 
 
 class StreamEvents(Protocol):

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Join tokens: ``id.secret.fingerprint``, one word, valid once.
 
-Decides what a token looks like. Refuses to know which tokens are valid: that is the ledger's, which stores
-the id and the hash of the secret only. The fingerprint is the cluster's half: with it the joining node
-knows the cluster before it tells the secret (architecture, decision 12).
+This module defines the format. The log records which tokens are valid, and stores only the id and the hash
+of the secret. The fingerprint lets the joining node authenticate the cluster before it reveals the secret
+(architecture, decision 12).
 """
 
 import base64
@@ -75,7 +75,7 @@ def parse_token(text: str) -> Token:
 
 
 def hash_secret(secret: str) -> bytes:
-    """Return what the ledger stores of a secret, 32 bytes."""
+    """Return the 32-byte hash of a secret that the log stores."""
     return hashlib.sha256(b"synod join token\0" + secret.encode()).digest()
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""After the storm: repair everything, and require that the cluster does what was asked of it, and rests."""
+"""The end of a fuzz run: repair everything, and require that the cluster converges and becomes idle."""
 
 from typing import Final
 
@@ -47,7 +47,7 @@ def calm(world: World) -> None:
 
 
 def attend(world: World) -> None:
-    """Do what an operator does after a bad day: switch everything on, and let every node run units."""
+    """Act as an operator after an outage: switch everything on, and let every node run units."""
     for machine in world.machines.values():
         if not machine.is_on:
             machine.power_on()
@@ -78,7 +78,7 @@ def cure(world: World, state: ClusterState, row: Row) -> None:
 def converge(world: World, *, rest_usec: int) -> None:
     """Require that every unit comes to where it is wanted, and stays there for a while.
 
-    What the storm has left under way may disturb the rest once more, a fence device's late success for one.
+    An operation still in flight may disturb the cluster once more, such as a fence device's late success.
     """
     until, since = world.clock.now + CONVERGENCE_USEC, world.clock.now
     while since + rest_usec > world.clock.now:
@@ -100,7 +100,7 @@ def agree(world: World) -> None:
 
 
 def unrest(world: World) -> list[str]:
-    """Say what is not as it should be once nothing disturbs; empty when all is."""
+    """List how the undisturbed cluster differs from its desired state; empty if it has converged."""
     leader = world.leader()
     if leader is None or leader.agent is None:
         return ["nobody leads"]
@@ -153,7 +153,7 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
 
 
 def _untold(world: World, row: Row) -> str:
-    """Say where the log is wrong about a turn, or about what runs everywhere: others go by it."""
+    """Report where the log is wrong about a start lock or a per-node unit; other nodes rely on it."""
     if has_start_lock(row):
         return f"{row.unit} keeps its turn to start"
     names = row.reports if row.is_per_node else ()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Deeds: what can happen to a world in a storm, one function each."""
+"""The faults and user operations that a fuzz run can inject into a cluster, one function each."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -35,7 +35,7 @@ class Fault:
     """One thing that happens at a moment of a run."""
 
     after_usec: int
-    """Time since the deed before."""
+    """Time since the previous fault."""
     name: str
     node: NodeName
     unit: UnitName
@@ -44,7 +44,7 @@ class Fault:
 
 
 def do(world: World, fault: Fault) -> None:
-    """Do one deed; what makes no sense at this moment is left out."""
+    """Inject one fault; skip it if it does not apply at this moment."""
     machine = world.machines[fault.node]
     _INJECTORS[fault.name](world, machine, fault)
 

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Schedules of misfortune and of users, drawn from a seed before the run: they can be read and cut short.
+"""Fuzz runs over whole clusters: schedules of faults and user commands, drawn from a seed in advance.
 
-A run is: form a cluster, let things happen, repair everything, and see the cluster do what was asked of it.
+A run forms a cluster, injects the faults, repairs everything, and checks that the cluster converges. The
+schedule exists before the run, so it can be printed and shrunk.
 
-What only some storms have: rare keys, and administrators who meddle with jobs that are under way.
-
-All of it is added to a finished draw, with dice of its own: the other storms are what they were.
+Some runs also get rarely used keys, or commands that interfere with running jobs. These are added to a
+finished draw from generators of their own, so they do not change the other runs.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -31,7 +31,7 @@ from synod.sim.machine.unit_files import Behaviour
 from synod.sim.world import World
 
 RARELY: Final = 0.3
-"""The share of storms that have each of these."""
+"""The fraction of fuzz runs that get each of the rare additions."""
 _CAUSES: Final = ("start", "stop", "restart", "startd", "stopd", "move", "crash")
 _JOB_INTERFERENCE: Final = ("cancel", "cancel", "timeout", "restartd", "restartd", "reloadunit")
 DRIFT_PPM_MAX: Final = 4900
@@ -39,11 +39,11 @@ DRIFT_PPM_MAX: Final = 4900
 
 SHORT_REST_USEC: Final = 2 * USEC_PER_SEC
 LONG_REST_USEC: Final = 12 * USEC_PER_SEC
-"""Longer than a mirror lingers; most seeds spend their time better in other storms."""
+"""Longer than a mirror lingers; most seeds skip this wait to leave time for other runs."""
 
 
 def with_rare_keys(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...]) -> list[UnitSpec]:
-    """Return the units of a storm, perhaps with more dependencies."""
+    """Return the units of a fuzz run, in some runs with additional dependencies."""
     if rng.fork("beyond").chance(RARELY):
         specs = _with_choices(rng.fork("choices"), specs, names)
     return _with_groups(rng.fork("groups"), specs) if rng.fork("circles").chance(RARELY) else specs
@@ -90,7 +90,7 @@ def _with_groups(rng: Rng, specs: list[UnitSpec]) -> list[UnitSpec]:
 
 
 def with_job_interference(rng: Rng, faults: list[Fault]) -> list[Fault]:
-    """Return the deeds of a storm, perhaps with others that meet the jobs which they have caused."""
+    """Return the faults of a fuzz run, in some runs with more that interfere with the jobs they cause."""
     if not rng.fork("meddler").chance(RARELY):
         return faults
     own, found = rng.fork("meddling"), list[Fault]()
@@ -112,7 +112,7 @@ class FuzzRun:
     rest_usec: int
     """How long all has to stay at rest at the end."""
     kept: Sequence[int] | None = None
-    """The numbers of the deeds that are done; None: all."""
+    """The numbers of the faults to inject; None means all."""
     memory: Mapping[NodeName, int] = field(default_factory=dict)
     """How much each node says it has, if units use any."""
 
@@ -308,7 +308,7 @@ def draw_leases(rng: Rng, world: World) -> None:
 def draw_overlap(rng: Rng, world: World) -> list[Fault]:
     """Draw jobs of two units that are only ordered, each begun while the other's may be under way.
 
-    Deeds that are drawn one by one hardly ever meet like that.
+    Faults that are drawn independently hardly ever overlap like that.
     """
     specs = world.specs.values()
     pairs = [(name, one.unit) for one in specs for name in one.after if name not in one.needed]
@@ -328,7 +328,7 @@ def draw_overlap(rng: Rng, world: World) -> list[Fault]:
 
 
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeNode = Node) -> FuzzRun:
-    """Draw a world and a schedule, of which only some deeds are ``kept``."""
+    """Draw a world and a schedule; ``kept`` selects the faults to inject by number."""
     rng = Rng("storm", seed)
     names = tuple(NodeName(f"n{number}") for number in range(1, rng.pick((2, 3, 3, 3, 4, 5)) + 1))
     world = World(seed, names, draw_specs(rng, names), make_node=make_node)

@@ -23,7 +23,7 @@ async def test_a_stir_ends_only_a_timer_that_is_nearly_over(
     if is_nearly_over:
         monkeypatch.setattr(clock, "EARLY", 0)
     one = CoalescedTimer(3600)
-    one.stir()  # before the nap
+    one.stir()  # before the timer starts
     taken = asyncio.ensure_future(one.take())
     assert not (await asyncio.wait([taken], timeout=0.01))[0]
     one.stir()

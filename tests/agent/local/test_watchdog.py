@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The fuse is fed when PID 1 reads its notifications, and only then. As root: it speaks for a process."""
+"""The watchdog is pinged only while PID 1 reads notifications. Needs root, to send for another process."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,7 @@ _CREDENTIALS = struct.Struct("iII")
 
 
 class Manager:
-    """PID 1 with its fuse, behind a bus that may stand still."""
+    """PID 1 with its watchdog unit, behind a bus that may stall."""
 
     def __init__(self, folder: Path) -> None:
         self.path, self.shown = folder / "notify", folder / "shown"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The machine is reset when the fuse's process lives on after its time, and in no other case."""
+"""The machine is reset if the watchdog's process outlives its deadline, and in no other case."""
 
 import asyncio
 import os

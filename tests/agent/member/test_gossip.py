@@ -33,7 +33,7 @@ A, B, C = NodeName("a"), NodeName("b"), NodeName("c")
 
 
 class Node:
-    """A gossiper, what it told its node, and the streams that it believes to have."""
+    """A gossip service, the events that it passed to its node, and the streams that it believes to have."""
 
     def __init__(self, name: NodeName, root: Path) -> None:
         self.name = name
@@ -142,7 +142,7 @@ async def test_a_node_whose_stream_is_lost_is_vouched_for_at_once(make: Make) ->
     before = asyncio.get_running_loop().time()
     a.gossip_service.stream_ended(B)
     await a.hears(PeerAnsweredProbe(peer=B))
-    # Below the vigil's SILENT_USEC with room for a loaded machine; the first period alone takes a second.
+    # Below the failure detector's SILENT_USEC, with room for load; the first period alone takes 1 s.
     assert asyncio.get_running_loop().time() - before < 0.9
 
 

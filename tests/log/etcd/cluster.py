@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whole simulated clusters whose log an etcd keeps: the storms and checkers of synod.sim on that engine."""
+"""Simulated clusters with their log in etcd: the fuzz runs and checkers of synod.sim on that backend."""
 
 from itertools import count
 
@@ -155,7 +155,7 @@ class Service:
 
 
 def make_etcd_fuzz_run(seed: int) -> tuple[FuzzRun, Service]:
-    """Draw the storm that a seed means for the embedded engine as well, and troubles with etcd."""
+    """Draw the same fuzz run as for the embedded log, and add faults of etcd."""
     service = Service(seed)
     fuzz_run = make_fuzz_run(seed, make_node=service.make_node)
     service.serve(fuzz_run.world)

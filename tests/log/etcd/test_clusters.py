@@ -86,7 +86,7 @@ def test_a_leader_that_is_lost_is_replaced_before_etcd_notices(served: tuple[Wor
 def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
     served: tuple[World, Service], election: int
 ) -> None:
-    """What was asked meanwhile stays without an answer, also when the office is filled again."""
+    """A request made meanwhile gets no reply, even after a new leader is elected."""
     world, service = served
     terms = {service.term}
     service.cut = dict.fromkeys(world.machines, world.clock.now + election * USEC_PER_MSEC)

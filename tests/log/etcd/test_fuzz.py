@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Random storms between nodes and their etcd; a failure names its seed, which reproduces it."""
+"""Fuzz runs of nodes and their etcd; a failure names its seed, which reproduces it."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.log.etcd.machine: what storms do not show, on one node whose etcd answers at once."""
+"""synod.log.etcd.machine: cases that fuzz runs do not cover, on one node whose etcd answers at once."""
 
 from typing import Any
 

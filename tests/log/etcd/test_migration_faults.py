@@ -31,7 +31,7 @@ LOOK_USEC = 500 * USEC_PER_MSEC
 
 
 class Move(Service):
-    """An etcd that becomes the keeper of the log."""
+    """An etcd to which the log is migrated."""
 
     committed: list[Entry] = []
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Ways to get a log in etcd wrong; the judge must notice each while storms rage.
+"""Mutations of the etcd log; the checker must catch each of them in the fuzz runs.
 
-A mutation replaces one decision of the core. If they no longer find it, they have become too mild.
+A mutation replaces one decision of the core. If the fuzz runs miss it, they have become too weak.
 """
 
 from collections.abc import Callable
@@ -30,7 +30,7 @@ Mutate = Callable[[pytest.MonkeyPatch], None]
 _MUTATIONS: dict[str, tuple[Mutate, str]] = {}
 SEEDS = range(100)
 TROUBLES = 240
-"""More than a storm has otherwise: for some mistakes a repetition has to meet a node that came late."""
+"""More faults than usual: some defects show only when a retry meets a node that joined late."""
 
 
 def caught_by(*properties: str) -> Callable[[Mutate], Mutate]:

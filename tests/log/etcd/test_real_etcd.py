@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes around the real etcd while its members die and come back; the judge of the storms looks on."""
+"""Nodes on a real etcd whose members die and return, watched by the checker of the fuzz runs."""
 
 import contextlib
 from collections.abc import AsyncIterator

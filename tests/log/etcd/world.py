@@ -273,7 +273,7 @@ class FuzzRun:
 
         self.after(self.rng.randrange(self.delay), arrive)
 
-    # Misfortune
+    # Faults
 
     def up(self) -> list[Host]:
         return [host for host in self.hosts.values() if host.is_up]

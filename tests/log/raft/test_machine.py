@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scripts whose names are sentences about the ledger; SYNOD_REWRITE=1 writes what happened into them.
+"""Scripts, each named after a property of the log; SYNOD_REWRITE=1 writes the actual output into them.
 
 Commit a rewritten script only if you understand every line that changed.
 """

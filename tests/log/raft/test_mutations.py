@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The judge must notice every known way to get the log wrong; else the storms have become too mild."""
+"""The checker must catch every known mutation of the log; otherwise the fuzz runs have become too weak."""
 
 from functools import cache
 
@@ -20,7 +20,7 @@ SEEDS = range(300)
 
 
 def hunt() -> str:
-    """Return what the first script or storm that finds a violation says."""
+    """Return the first violation that a script or a fuzz run finds."""
     for path in SCRIPTS:
         try:
             play(path.read_text())

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Storms over the log alone; a failure names the command that plays the few deeds to blame."""
+"""Fuzz runs over the log alone; a failure names the command that replays the faults that cause it."""
 
 import os
 

@@ -65,7 +65,7 @@ def test_a_unit_that_a_node_has_no_more(log: Log) -> None:
     assert "not a node" in log.report(C, DB_SPEC).refusal
 
 
-# Wishes
+# Start and stop requests
 
 
 def test_a_start_reaches_what_it_pulls_in(log: Log) -> None:

@@ -245,7 +245,7 @@ def test_what_was_typed_counts_though_the_lease_ran_out_while_the_agent_hung(
 ) -> None:
     """The agent stops web itself when it wakes; PID 1 merges that with a stop, and replaces a restart."""
     before, agent = lives(running), running.agent("node2")
-    # One command, for the fuse burns: 2 s are too many for the lease, and 5 s for the node.
+    # One command, as the watchdog is armed: 2 s are too long for the lease, and 5 s for the node.
     hang = f"kill -STOP {agent}; systemctl --no-block {verb} web.service; sleep 2.3; kill -CONT {agent}"
     running.ok("node2", "sh", "-c", hang)
     running.wait(lambda: running.active("web.service") == [] or lives(running) != before, "web goes down")
@@ -375,7 +375,7 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
         running.wait(lambda: running.active("db.service") == ["node1"], "db is back")
         running.wait(lambda: running.active("web.service") == ["node2"], "web is back")
         assert running.show("solo.service")["desired"] != "started"
-    # The orderly stop came before the fuse: the machine went on.
+    # The orderly stop finished before the watchdog expired, so the machine was not reset.
     assert running.ok("node1", "cat", "/proc/sys/kernel/random/boot_id") == boot
 
 

@@ -139,7 +139,7 @@ def patient(running: Cluster) -> Iterator[Cluster]:
         running.ok("node2", "systemctl", "restart", "synod.service")
         running.settle()
         running.ok("node2", "synodctl", "start", "--wait", "web.service")
-        time.sleep(2)  # the fuse is lit anew, and fed
+        time.sleep(2)  # the watchdog is rearmed and pinged
         yield running
     finally:
         if running.lab.is_on("node2"):
@@ -165,7 +165,7 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
 
 
 def test_a_short_feed_stays_short_when_pid_1_begins_anew(cluster: Cluster) -> None:
-    """Else a late feed would give the fuse its whole length after all."""
+    """Otherwise a late ping would restart the watchdog with its full timeout."""
     watched = "[Service]\nExecStart=/bin/sleep infinity\nWatchdogSec=1h\nWatchdogSignal=SIGKILL\n"
     unit, node = "watched.service", "node3"
     with cluster.units({unit: watched}, (node,)):

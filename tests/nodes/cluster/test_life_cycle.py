@@ -109,7 +109,7 @@ def test_a_node_alone_boots_and_starts_its_units_when_the_others_are_back(cluste
         boot(cluster, "node2", "node3")
         cluster.wait(lambda: cluster.active("early.service") == ["node1"], "early is started")
         assert cluster.show("early.service", "node1")["desired"] == "started"
-        # A boot establishes the wish only where there is none.
+        # A boot sets the desired state only if the unit has none.
         cluster.settle()
         cluster.ok("node3", "synodctl", "stop", "--wait", "early.service")
         cluster.lab.kill("node1")
@@ -255,7 +255,7 @@ def test_a_node_leaves_is_removed_and_joins_again(guest: Cluster) -> None:
     assert guest.systemctl("node1", "start", "seat.service") == 0
     assert guest.active("seat.service") == ["node4"]
     assert "seat.service.d" in drop_ins(guest, "node4")
-    guest.ok("node4", "systemctl", "stop", "synod.service")  # or it takes the memo for forged
+    guest.ok("node4", "systemctl", "stop", "synod.service")  # or it takes the file for forged
     guest.ok("node4", "touch", "/run/synod/memo/each.service")
     guest.ok("node4", "systemctl", "start", "synod.service")
     guest.settle()

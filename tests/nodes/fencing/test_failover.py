@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Failover on real nodes: elsewhere within the bound, never two copies.
 
-Without a fence device: a lost node's units move when its lease, and with it its fuse, has certainly run out.
+Without a fence device, a lost node's units move once its lease and its watchdog have certainly expired.
 """
 
 import os
@@ -173,7 +173,7 @@ def test_a_holder_that_stops_slowly_is_reset_in_time(pair: Cluster) -> None:
 
 @pytest.mark.parametrize("what", ["agent", "PID 1"])
 def test_what_is_frozen_costs_the_node_its_units(pair: Cluster, what: str) -> None:
-    """Without its agent nothing feeds the fuse; the agent ends a node whose PID 1 has no fuse any more."""
+    """Without the agent nothing pings the watchdog; the agent resets a node whose PID 1 has lost it."""
     victim, since = holder(pair), time.time()
     if what == "agent":
         pair.ok(victim, "systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", "synod.service")

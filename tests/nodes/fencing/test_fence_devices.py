@@ -41,7 +41,7 @@ def booted() -> Iterator[Cluster]:
 
 @pytest.fixture
 def pair(booted: Cluster) -> Iterator[Cluster]:
-    """Both units running without a fuse; whatever a test did, never two copies of either."""
+    """Both units running without a watchdog; whatever a test did, never two copies of either."""
     fence.set_fault(booted.lab.name, None)
     booted.lab.heal()
     for node in NODES:

@@ -27,7 +27,7 @@ def test_start_where_it_belongs(cluster: Cluster) -> None:
 
 
 def test_a_gate_asks_before_the_awaits_of_its_start(cluster: Cluster) -> None:
-    """What it wishes for includes their providers."""
+    """The gate's start request includes the providers of the awaits."""
     fond = f"{SERVICE}[X-Synod]\nNodes=node2\nWants=db.service\nAfter=db.service\n"
     with cluster.units({"fond.service": fond}):
         cluster.ok("node2", "systemctl", "start", "fond.service")

@@ -44,7 +44,7 @@ def fell(pair: Cluster) -> None:
 
 
 def wait_at_the_gate(pair: Cluster) -> None:
-    """Begin a start of user that has nothing to wish for."""
+    """Begin a start of user that needs no change of a desired state."""
     pair.ok("node1", "sh", "-c", "touch /run/slow; systemctl start --no-block base.service")
     pair.wait(lambda: pair.property("node1", "base.service", "ActiveState") == "activating", "base starts")
     pair.wait(lambda: bool(pair.show("base.service", "node2")["placed_on"]), "node2 knows that")

@@ -71,7 +71,7 @@ def as_pacemaker(
 def test_two_units_are_placed_as_by_pacemaker(
     request: int, first: Scores, second: Scores, banned: Scores, place: NodeName | None, is_second: bool
 ) -> None:
-    """One of them runs already, or the one with the wish has no other wishes."""
+    """One of the units already runs, or the unit with the affinity has no other preferences."""
     running = {} if place is None else {V if is_second else U: place}
     likes = {
         U: banned if place is None else {} if U in running else first,

@@ -36,7 +36,7 @@ def is_placed(unit: str, texts: dict[str, str]) -> bool:
         assert annotation.spec is not None
         stage.unit(annotation.spec)
     for name in texts:
-        # Not by the stage: a wish may be refused, and then nothing is placed either.
+        # Not by the stage: a start request may be refused, and then nothing is placed either.
         stage.state.apply(
             SetDesired(unit=name, desired=Desired.STARTED, node=NodeName("node1")), next(indices)
         )

@@ -119,7 +119,7 @@ def reboot_of_a_node_that_lost_its_unit(seed: int) -> None:
 
 
 def a_holder_whose_agent_is_frozen() -> None:
-    """Its units run on until its fuse resets it; everybody suspects it long before."""
+    """The node's units run until its watchdog resets it; all peers suspect it long before."""
     for seed in range(6):
         world = cluster(spec("db"), seed=seed)
         world.run(3 * SEC)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A storm that fails becomes a short one that fails, in both simulators: tried with broken engines."""
+"""A failing fuzz run is shrunk to a short one that still fails, in both simulators, with broken engines."""
 
 import re
 

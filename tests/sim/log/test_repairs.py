@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the storms' operator may take for granted."""
+"""The assumptions that the simulated operator of the fuzz runs may make."""
 
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC

@@ -30,7 +30,7 @@ class Bench:
         self.results: list[str] = []
         self.manager = ServiceManager(self.clock, self.files, self.behaviours, self)
 
-    # Surroundings
+    # Environment
 
     def exists(self, path: str) -> bool:
         return path in self.paths

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The gate of a start is heard before its awaits, whichever process is the first to ask.
 
-What a gate wishes for includes all providers. Ahead of it each await would wish for its own alone, which
-might be placed where the unit may not follow. That a gate is still to ask, only PID 1 knows.
+A gate's start request includes all providers. An await that came first would request only its own provider,
+which might then be placed where the unit may not follow. Only PID 1 knows that a gate is still to ask.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ class GateFirst:
         self._news.set()
 
     async def give_way(self) -> None:
-        """Return when it is an await's turn; also when PID 1 cannot be asked, or the patience is over."""
+        """Return when the await may proceed, when PID 1 cannot be asked, or after the timeout."""
         self._come = number = self._come + 1
         with contextlib.suppress(TimeoutError, SynodError):
             async with asyncio.timeout(self._timeout_sec), self._line:

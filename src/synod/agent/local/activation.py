@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Turns away whoever has triggered the start of a unit that runs on another node, or nowhere.
+"""Rejects socket, path and bus activation of a unit that runs on another node, or nowhere.
 
-A user sees what systemctl says. A socket or path sees nothing: PID 1 skips the unit, what it was asked for
-is still there, and it asks again, some hundred times in a second. It is stopped, with a line that says what
-to do. Timers are left alone, since any node will do for them. A caller on the message bus would wait for
-the name until his own patience ends; he gets the reason at once.
+A user sees the message of systemctl, but a socket or path unit sees nothing: PID 1 skips the service, the
+trigger is still pending, and it fires again, hundreds of times a second. The agent therefore stops the
+triggering unit and logs a hint. Timers are left alone, since any node will do for them. A caller on the
+message bus would wait for the name until its own timeout, so it gets an error at once.
 """
 
 import asyncio

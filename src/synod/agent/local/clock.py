@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The time of day, the times that PID 1 tells, and the agent's incarnation.
+"""The agent's clocks: wall time, PID 1's monotonic timestamps, the boot id, and a coalescing timer.
 
-A sleep that ends a little early when the agent is awake anyway.
-
-An idle agent spends most of its time on caches that have gone cold: to wake for a chore costs more than the
-chore.
+The timer may expire a little early when the agent is awake anyway. An idle agent spends most of its CPU time
+on cold caches, so a wakeup of its own costs more than the periodic task that it runs.
 """
 
 import asyncio
@@ -17,7 +15,7 @@ from synod.base.usec import Usec
 from synod.log.runtime.clock import now
 
 EARLY: Final = 0.8
-"""The share of its time after which a nap may end."""
+"""The fraction of its period after which a coalesced timer may expire."""
 
 
 def wall_clock() -> Usec:

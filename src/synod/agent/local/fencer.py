@@ -4,8 +4,8 @@
 What a device answers is reported before anything else is done with it: a node that was switched off to be
 rebooted is switched on again only after the log's owner has heard that it is off.
 
-A device counts once it has told the state of the node that it is for: on its word that node goes without a
-fuse (safety rule 3.4), so a missing program or a wrong password must not be found out when it is needed.
+A device counts only after it has reported the power state of its target. The target then runs without a
+watchdog (safety rule 3.4), so a missing program or a wrong password must show before the device is needed.
 """
 
 import asyncio

@@ -1,12 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What happens around the agent on this machine: units, reloads, the end of the boot, a shutdown.
+"""Monitors this machine for the agent: unit states, daemon-reloads, the end of the boot, and shutdown.
 
-Annotations are taken as PID 1 has loaded them (FragmentPath and DropInPaths), not as they lie on the disk:
-what the generator has not gated yet is not in force yet.
+Annotations are read from the files that PID 1 has loaded (FragmentPath and DropInPaths), not from whatever
+is on disk: an annotation is not in force before the generator has gated its unit.
 
-Says when a daemon-reload comes near to costing this node a reset (safety rule 3.2).
-
-PID 1 takes no feed of the fuse while it reloads, and the same reload takes far longer on a busy machine.
+The monitor also warns when a daemon-reload takes almost long enough to reset this node (safety rule 3.2).
+PID 1 processes no watchdog pings while it reloads, and a reload takes much longer on a busy machine.
 """
 
 import asyncio
@@ -57,7 +56,7 @@ _logger = logging.getLogger(__name__)
 
 
 class Reloads:
-    """``lease`` returns how long that of this node is; None when no fuse hangs on it."""
+    """``lease`` returns the length of this node's lease, or None if no watchdog depends on it."""
 
     def __init__(self, journal: Journal, lease: Callable[[], Usec | None]) -> None:
         self._journal = journal
@@ -204,7 +203,7 @@ class UnitMonitor:
         That takes PID 1 some ms for each of them, so there should be somebody to feed with it.
         """
         await self._reread.wait()
-        # A fuse that the last agent has left burning does not wait until a thousand annotations are read.
+        # A watchdog that the previous agent left armed cannot wait until a thousand annotations are read.
         self._watched[WATCHDOG] = None
         self.manager.watch(WATCHDOG)
         while True:

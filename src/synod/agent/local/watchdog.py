@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Feeds the fuse: keep-alive messages to PID 1 on behalf of the one process of synod-fuse.service.
+"""Pings the node's watchdog, and resets the machine if PID 1 fails to do so when the watchdog expires.
 
-sd_notify(3) lets a privileged process send for another one. So the fuse needs no program of ours, and a feed
-is one datagram: no job, and no line in the journal. A PID 1 that stands still takes old feeds for new ones
-when it goes on, so there is no feed before it has shown that it reads them (safety rule 3.6); each says how
-much of the lease is left by then. Which process it is, PID 1 has to say once; where the message bus stands
-still, systemctl(1) asks, which does without.
+The watchdog is the WatchdogSec= timer of a unit with a single process. sd_notify(3) lets a privileged
+process send on behalf of another one, so that unit needs no program of ours, and a ping is one datagram: no
+job and no journal line. A PID 1 that resumes after a stall would take queued pings for fresh ones. The agent
+therefore pings only after PID 1 has shown that it reads its socket (safety rule 3.6), and each ping carries
+the remaining lease time. The agent asks PID 1 once for the process id: over the message bus, or with
+systemctl(1), which needs no bus, if the bus is stalled.
 
-Resets the machine when PID 1 should have done it and did not (safety rule 3.3).
-
-The fuse is a watchdog of PID 1, which after a crash of its own stands still for ever ("Freezing execution")
-while all services run on. What shows that is the process of synod-fuse.service: alive after its time.
+After a crash PID 1 freezes for ever ("Freezing execution") while all services keep running, and its timers
+never fire. The fallback detects this, because the unit's process outlives the watchdog's deadline, and
+resets the machine itself (safety rule 3.3).
 """
 
 import asyncio
@@ -34,7 +34,7 @@ from synod.host.systemd.manager import Manager
 from synod.log.runtime.clock import now
 
 OVERDUE_SEC: Final = 0.3
-"""After the end of the fuse: how late a timer of PID 1 may be, and its kill. Others wait 0.5 s longer."""
+"""Allowance after expiry for a late timer of PID 1 and its kill. Other nodes wait 0.5 s longer."""
 TOLD_SEC: Final = 0.05
 """How long the journal may take to hear of it."""
 RB_AUTOBOOT: Final = 0x01234567
@@ -50,7 +50,7 @@ BARRIER_SEC: Final = 1.0
 RETRY_SEC: Final = 0.01
 """Between two attempts while the queue of PID 1's socket is full."""
 SILENT_FEEDS: Final = 10
-"""Feeds, two in a second, between two questions on the bus; of one without an answer somebody is told."""
+"""Pings, two a second, between two queries on the bus; an unanswered query is reported."""
 SILENCE: Final = "units run on, and what the cluster starts or stops on this node waits for it."
 
 
@@ -64,14 +64,14 @@ def reset_machine() -> None:
 
 
 class WatchdogFallback:
-    """Follows the one process of the fuse from feed to feed."""
+    """Tracks the process of the watchdog unit from one ping to the next."""
 
     def __init__(self, reset: Callable[[], None] = reset_machine, overdue_sec: float = OVERDUE_SEC) -> None:
         self._reset = reset
         self._overdue_sec = overdue_sec
         self._pid = 0
         self._process: int | None = None
-        """A descriptor of the fuse's process: its number alone may soon be another one's."""
+        """A descriptor of the watchdog's process; the pid alone could be reused."""
         self._timer: asyncio.TimerHandle | None = None
 
     @property
@@ -84,14 +84,14 @@ class WatchdogFallback:
         return 0 if ends.poll(0) else self._pid
 
     def fed(self, pid: int, seconds: float) -> None:
-        """Expect the end of the fuse's process in so many seconds, unless it is fed again."""
+        """Expect the watchdog's process to end in so many seconds, unless another ping follows."""
         if self._timer is not None:
             self._timer.cancel()
         self.follow(pid)
         self._timer = asyncio.get_running_loop().call_later(seconds + self._overdue_sec, self._look)
 
     def follow(self, pid: int) -> None:
-        """Take a process for that of the fuse; nothing is expected of a new one before it is fed."""
+        """Track this process as the watchdog's; a new process has no deadline before its first ping."""
         if pid == self._pid and not self._is_reaped:
             return
         if self._timer is not None:
@@ -104,7 +104,7 @@ class WatchdogFallback:
 
     @property
     def _is_reaped(self) -> bool:
-        """Whether PID 1 has seen to the end of the process: the fuse was put out, or lit anew."""
+        """Whether PID 1 has reaped the process, which means that the watchdog was disarmed or rearmed."""
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
                 signal.pidfd_send_signal(self._process, 0)
@@ -118,7 +118,7 @@ class WatchdogFallback:
 
 
 class WatchdogPinger:
-    """Keeps the end of the fuse at that of the lease."""
+    """Keeps the watchdog's deadline equal to the end of the lease."""
 
     def __init__(
         self,
@@ -167,7 +167,7 @@ class WatchdogPinger:
             return False
 
     async def _find_process(self) -> int:
-        """Ask PID 1 for the process of the fuse, on the bus if that answers; 0 when none is known."""
+        """Ask PID 1 for the watchdog's process, on the bus if it responds; 0 if no process is known."""
         await asyncio.wait((self._question(),), timeout=BUS_SEC)
         if self._feeds and not self._fallback.pid:
             with contextlib.suppress(OSError, ValueError):
@@ -186,6 +186,6 @@ class WatchdogPinger:
             self._feeds = 0
 
     def _note(self, pid: int) -> None:
-        """Take an answer, unless the process is known: a late one may tell of an earlier fuse."""
+        """Accept a reply only if the process is unknown: a late reply may be about an earlier watchdog."""
         if pid and not self._fallback.pid:
             self._fallback.follow(pid)

@@ -5,8 +5,9 @@ It may have forgotten a vote or an acknowledged entry, so it opens no log and no
 a node whose agent is away.
 
 Law 1: no exclusive unit starts here, not even by Restart=.
-Law 2: exclusive units that run under a burning fuse stop in order before it resets the machine, for nobody
-       renews the lease. Without a fuse they run on: the others know that (unmanaged), or have a device.
+Law 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine, because
+       nothing renews the lease. Without a watchdog they keep running: the other nodes know that (unmanaged),
+       or have a fence device.
 """
 
 import asyncio
@@ -58,7 +59,7 @@ class DegradedMode:
             client.answer(ExitStatus.SUCCESS)
 
     async def yield_lease(self) -> None:
-        """Stop exclusive units if the fuse burns for them."""
+        """Stop the exclusive units if the watchdog is armed for them."""
         if (await self._jobs.read_surely(WATCHDOG)).active != "active":
             return
         try:
@@ -67,7 +68,7 @@ class DegradedMode:
             _logger.warning("The fuse will reset this machine: %s", error)
 
     async def clear(self) -> None:
-        """Stop every exclusive unit, then put out the fuse; raise TimedOutError if they do not stop."""
+        """Stop all exclusive units, then disarm the watchdog; raise TimedOutError if they do not stop."""
         await self._has_read.wait()
         # A grant without an annotation is one of a unit that was annotated when it started.
         units = {**dict.fromkeys(self._gate_files.grants(), True), **self._exclusive}

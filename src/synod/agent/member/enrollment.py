@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How a machine founds a cluster, is let into one, and lets others in.
+"""Enrollment: a machine initializes a cluster, joins an existing one, or admits other machines.
 
-What init and join tell an administrator of what the cluster cannot do yet.
-
-Which address of this machine its peers should use.
+Also chooses the address of this machine that its peers should use, and words the notes in which init and
+join tell the administrator what the cluster cannot do yet.
 """
 
 import socket
@@ -120,7 +119,7 @@ def _keep(
 
 
 class Admitter(Protocol):
-    """What the doorkeeper needs of the running member."""
+    """The part of the running member that JoinAuthorizer uses."""
 
     async def admit(self, request: Admit) -> None:
         """Commit an admission; raise SynodError with the reason."""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Effects to deeds: one line for each kind, in the order in which the node returned them."""
+"""Executes the node's effects, one line for each kind, in the order in which the node returned them."""
 
 from collections.abc import Callable
 from typing import Protocol, assert_never

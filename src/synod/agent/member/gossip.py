@@ -1,19 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Gossip over sealed datagrams on the node's own port: drives the core, passes its opinions on to the node.
+"""Runs the gossip core over sealed datagrams on the node's port, and passes its results to the node.
 
-Decides nothing. Members are those to whom the node keeps a stream, so they come from the log; streams are
-looked at when the core is about to conclude something, and only those it is waiting for, because their
-heartbeats come far more often than they matter. What the kernel has received already is handed over before
-the time is: it may hold the answer that is waited for.
+The members are the nodes to which this node keeps a stream, so they come from the log. Stream heartbeats are
+far more frequent than they are relevant, so streams are consulted only when the core is about to reach a
+conclusion, and only those that it waits for. Datagrams that the kernel has already received are delivered
+before a tick, because one of them may be the awaited reply.
 
-Carries the ring of gossip keys between peers, on proved streams, and puts the newest one to use.
+The gossip key ring is exchanged over authenticated streams: in both directions when a stream opens, and
+whenever the ring changes. The leader rotates the key after a member is removed, since that member may have
+kept it, and drops the old key once no node can still be sealing with it.
 
-A ring is told when a stream begins, in both directions, and when it changes. The leader replaces the key
-when a member was removed, which may have kept it, and drops the old one once nobody can be sealing with it.
-
-What this machine says of itself to the whole cluster, by gossip.
-
-For people who look for the odd one out; placement goes by what administrators say (synodctl set-attribute).
+Each node also gossips facts about its machine, which help people to spot a node that differs. Placement
+ignores them and uses only attributes set with synodctl set-attribute.
 """
 
 import asyncio
@@ -150,7 +148,7 @@ class GossipService:
             self._step(events.SetAttribute(name=name, value=value))
 
     def stop(self) -> None:
-        """Say farewell to a few, who pass it on, and stop; harmless when not started."""
+        """Announce the departure to a few members, who pass it on, and stop; a no-op if not started."""
         if self._is_running:
             self._step(events.Leave())
             self._step(events.Tick())

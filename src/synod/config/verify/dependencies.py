@@ -22,7 +22,7 @@ _NEEDS: Final = {
 }  # fmt: skip
 _MIRRORED: Final = ("Requires", "RequiresAny", "Wants", "BindsTo", "Upholds")
 PROVIDERS_MAX: Final = 300
-"""PID 1 of a small machine does nothing else for two seconds when it starts their awaits: half the fuse."""
+"""Starting this many awaits blocks PID 1 of a small machine for 2 s, half the watchdog's timeout."""
 
 
 def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
@@ -41,7 +41,7 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
 
 
 def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """More providers than PID 1 can load and wait for between two feeds of the fuse."""
+    """More providers than PID 1 can load and wait for between two watchdog pings."""
     named = list({one.value: one for one in annotation.mentions if one.key in _MIRRORED}.values())
     if len(named) > PROVIDERS_MAX:
         message = f"it pulls in {len(named)} units, which can keep systemd busy until the node is reset"

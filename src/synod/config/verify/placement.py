@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Wishes that no placement can fulfil, and wishes that change nothing.
+"""Finds placement settings that cannot be satisfied, or that have no effect.
 
 Decides as the planner would on nodes of which only the names are known; a test asks the planner. Source:
 synod-unit(5), "Placement".
@@ -32,7 +32,7 @@ everywhere, and end on one node.
 
 
 def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Wishes that no placement can fulfil, and those that change none."""
+    """Report settings that no placement can satisfy, and settings that affect no placement."""
     needs = [mention for key in (*PULLING, "Requisite") for mention in annotation.of(key)]
     company = list(annotation.of("ColocateWith"))
     yield from _quarrels(view, unit, needs, _COMPULSORY, "Conflicts")
@@ -172,7 +172,7 @@ def _too_close(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitS
 def _useless_affinities(
     view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec
 ) -> Iterator[Finding]:
-    """Wishes about other units that make no difference."""
+    """Report affinities to other units that have no effect."""
     musts = {name: f"ColocateWith={name}" for name in spec.colocate_with}
     musts |= {name: f"SeparateFrom={name}" for name in spec.separate_from}
     for key in ("PreferWith", "PreferApart"):
@@ -210,7 +210,7 @@ def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
 
 
 def _useless_preferences(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
-    """Wishes that change nothing."""
+    """Report preferences that have no effect."""
     for key, when in _idle_keys(spec):
         for mention in annotation.of(key):
             yield at_mention(mention, unit, "no-effect", f"{key}= means nothing {when}")

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Hands jobs to PID 1 in bursts, so that it looks up in between.
 
-PID 1 takes all calls that wait before it runs any job, and then runs all jobs without a look at its sockets
-(manager_dispatch_run_queue() of systemd). Most of them fork. Meanwhile it takes no feed of the fuse, which
-resets the node after less than five seconds (safety rule 3.6).
+PID 1 accepts all waiting calls before it runs any job, and then runs all jobs without polling its sockets
+(manager_dispatch_run_queue() of systemd). Most jobs fork. Meanwhile PID 1 processes no ping of the watchdog,
+which resets the node after less than five seconds (safety rule 3.6).
 """
 
 import asyncio

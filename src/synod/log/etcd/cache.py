@@ -1,17 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What this node has read, kept on its own disk: an agent that starts while etcd is away begins with it.
+"""Local caches of entries read from etcd: a copy on disk, and a replay buffer for snapshots.
 
-Law: it is the past, and proves nothing. It was committed, so it is as true as what a node knows that is cut
-off; the engine does nothing from it before etcd has taken this agent's registration (engine/node.py, law 3).
-No question to etcd depends on it, and nobody waits for this disk.
+An agent that starts while etcd is unreachable begins with the copy on disk. The copy is committed but may be
+stale, like the state of a partitioned node, so the engine does not act on it before etcd has accepted this
+agent's registration (engine/node.py, law 3). No request to etcd depends on the copy, and nothing waits for
+its writes. It has the format of the embedded log, so one writer and one set of tools serve both.
 
-Its form is that of a log which the nodes keep themselves, so one writer and one set of tools serve both.
-
-What was delivered since the host last offered its state.
-
-A snapshot holds what the log itself knew at its last entry, while the log has gone on since. So the requests
-are replayed from here, up to the entry that the host names. Every node does that whenever its host offers a
-state, since any of them may be the next leader; only the leader writes a snapshot then.
+The replay buffer holds the entries delivered since the host last offered its state. A snapshot must contain
+the log's deduplication state as of its last entry, while the log has moved on, so requests are replayed from
+the buffer up to the entry that the host names. Every node does this, because any node may be the next
+leader; only the leader writes the snapshot.
 """
 
 from collections import deque
@@ -28,7 +26,7 @@ from synod.log.protocol.snapshot import Heard, Snapshot
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """The end of a batch in the one order."""
+    """The position of the end of a batch in the log."""
 
     revision: int
     batches: int
@@ -39,7 +37,7 @@ class Place:
 
 
 class Trail:
-    """The way from one offered state to the next."""
+    """The entries delivered between one state that the host offers and the next."""
 
     def __init__(self) -> None:
         self.restart(Place(revision=0, batches=0, index=Index(0)), Index(0), Term(0), ())
@@ -74,7 +72,7 @@ class Trail:
 
 
 class Record:
-    """What the host was told, on its way to the disk."""
+    """The entries delivered to the host, to be written to the local disk."""
 
     def __init__(self, durable: Durable | None) -> None:
         """Begin with what the disk has; None: this node keeps nothing."""
@@ -91,7 +89,7 @@ class Record:
         self._seq = 0
 
     def recall(self, trail: Trail) -> Iterator[Install | Committed]:
-        """Yield what the host was told before this start, and bring ``trail`` to where it was then."""
+        """Yield the entries that were delivered before this start, and add them to ``trail``."""
         durable, self._durable = self._durable, Durable()
         snapshot, requests = durable.snapshot, EffectiveRequests()
         if snapshot is not None:

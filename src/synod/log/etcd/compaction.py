@@ -79,7 +79,7 @@ class Compaction:
         # What another leader may have begun to write under the same names is in the way.
         prefix = self._state.keys.parts(anchor.revision)
         names = (prefix, end_of(prefix))
-        # Of a question that was sent twice one copy may come late, when the pieces are this node's own.
+        # One copy of a request that was sent twice may arrive late, when the pieces are this node's own.
         is_as_read = is_older(*names, answer.revision)
         self._step((delete(*names),), lambda _: self._write(anchor, parts, 0, before), is_as_read)
 

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The office of leader: a key that is created only if there is none, under an etcd lease.
+"""Leader election: the leader holds a key that is created only if it does not exist, under an etcd lease.
 
-Its term is the revision that created it, so it only grows. A leader writes its key again and again; whoever
-misses that deletes it, if etcd says that it was not written since, and is the first to stand then. The lease
-does the same later, if all others are away. Nothing is safe because of either: whether a node leads is asked
-of etcd by a linearizable read each time that something hangs on it (looks.py).
+The term is the revision that created the key, so it only grows. The leader rewrites its key periodically. A
+node that sees no such write deletes the key, on the condition that it is unchanged, and campaigns first. The
+lease expires later, in case all other nodes are down. Safety depends on neither: whenever leadership
+matters, a node confirms it with a linearizable read (read_index.py).
 
 When did any earlier leader last confirm anything? A new one has to know, since leases count from there
 (engine/fencing/lease.py). Leaders confirm only what was asked within MARK_USEC after they began to write
@@ -56,7 +56,7 @@ class Election:
         self.confirmed_at = Usec(0)
         """No leader before the present one was confirmed after this time."""
         self.taken_at = Usec(0)
-        """When the present one was seen to take office."""
+        """When this node saw the current leader's term begin."""
 
         self._heard_at = Usec(0)  # when a leader's key was last seen to be written,
         self._modified = 0  # and at which revision that was
@@ -84,13 +84,13 @@ class Election:
 
     @property
     def deadline(self) -> Usec | None:
-        """When to stand for the office, to end an earlier term of it, or to miss the leader."""
+        """When to campaign, to end an earlier term of this node, or to consider the leader lost."""
         return self._act_at
 
     # What the one order says
 
     def begin(self, key: Pair | None, base: Term) -> None:
-        """Take over what a picture of all of etcd shows; what happened before may have happened just now."""
+        """Adopt the result of a full read of etcd; any earlier event may have happened just now."""
         self._base, self._heard_at = base, self._state.now
         if key is not None:
             self.see(key, None)
@@ -125,7 +125,7 @@ class Election:
         return None
 
     def _vacate(self, successor: NodeName | None) -> None:
-        """Let the heir stand at once, and the others soon, or later if there is an heir."""
+        """Let the named successor campaign at once; the others follow soon, or later if there is one."""
         state = self._state
         self._holder, self._me, self.is_leading = None, None, False
         wait = Usec(0) if successor in (None, state.name) else state.timing.election_min
@@ -150,7 +150,7 @@ class Election:
         elif self._holder.node == self._state.name:
             self._leave(self._try_again)
         else:
-            # If etcd has lost its own leader and not noticed it yet, it forgets the question.
+            # If etcd has lost its own leader and not noticed it yet, it drops the request.
             self._act_at = Usec(self._state.now + RETRY_USEC)
             keys, me = self._state.keys, self._state.name.encode()
             is_silent = is_written_at(keys.leader, self._modified)

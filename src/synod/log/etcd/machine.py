@@ -11,11 +11,11 @@ Laws
 What the engine relies on, and why it is true here
 
 - *Until when nobody takes over* (engine/fencing/lease.py). A node's lease counts from when it sent a request
-  that the leader answered after a look at etcd. The look was begun after the request had come, and found the
+  that the leader answered after a poll of etcd. The poll was sent after the request had come, and found the
   leader's key in place. etcd's operations are atomic and in one order that agrees with real time (etcd.io,
   "etcd API guarantees": strict serializability). So any successor's key was created after every request that
-  the leader has answered for; RoleChanged.confirmed_at says how much later, see office.py.
-- *A leader knows what was committed before.* It takes office when it reads its own key in the one order,
+  the leader has answered for; RoleChanged.confirmed_at says how much later, see election.py.
+- *A leader knows what was committed before.* It becomes leader when it reads its own key in the log order,
   after everything that was written before it.
 - *Terms grow.* A term is the revision that created the leader's key.
 
@@ -108,7 +108,7 @@ class EtcdLog:
 
     @property
     def is_reluctant(self) -> bool:
-        """Whether this node lets the others stand for the office first."""
+        """Whether this node lets the others campaign first."""
         return self._election.is_reluctant
 
     @is_reluctant.setter

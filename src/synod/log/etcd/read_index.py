@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Looks at etcd: short questions that it answers only with a majority of its members.
+"""Read index: polls etcd with short reads that it answers only with a majority of its members.
 
-Each is a linearizable read: it shows all that was acknowledged anywhere before it was asked (etcd.io, "etcd
-API guarantees"). One at a time serves all who wait; without anybody there is one every LOOK_USEC. From them
-follow whether there is a quorum, read barriers, whether this node still leads, and whether the watch is
-stuck. While this node leads, a look now and then writes its key as well (office.py).
+Each poll is a linearizable read: it shows every write that was acknowledged before it was sent (etcd.io,
+"etcd API guarantees"). One poll at a time serves all waiters; without waiters there is one every POLL_USEC.
+The results tell whether there is a quorum, whether read barriers have passed, whether this node still leads,
+and whether the watch is stuck. While this node leads, some polls also rewrite its key (election.py).
 """
 
 from typing import Final
@@ -33,7 +33,7 @@ class ReadIndex:
         self.is_quorate = False
         """Whether etcd answers."""
 
-        self._silent_since: Usec | None = None  # when the oldest look was begun that was not answered
+        self._silent_since: Usec | None = None  # when the oldest unanswered poll was sent
         self._look_at = Usec(0)
         self._is_looking = False
         self._until: dict[int, Usec] = {}  # token -> when its caller is given up, in the order of these
@@ -44,7 +44,7 @@ class ReadIndex:
 
     @property
     def deadline(self) -> Usec | None:
-        """When to look, to give somebody up, or to conclude that etcd is out of reach."""
+        """When to poll, to time out a waiter, or to conclude that etcd is unreachable."""
         look_at = None if self._is_looking else self._look_at
         times = (look_at, self._cut_off_at, next(iter(self._until.values()), None))
         return min((time for time in times if time is not None), default=None)
@@ -76,7 +76,7 @@ class ReadIndex:
 
     def ask(self, token: int) -> None:
         """Take a read of a caller on this node."""
-        # Who has just been elected was answered, though not by a look.
+        # A node that was just elected has had a response, though not to a poll.
         is_quorate = self.is_quorate or self._election.is_leading
         if not is_quorate or len(self._until) >= PENDING_READS_MAX:
             self._state.effects.append(ReadFailed(token=token))
@@ -97,7 +97,7 @@ class ReadIndex:
             self._known.pop(token, None)
             self._state.effects.append(ReadFailed(token=token))
 
-    # Looks
+    # Polls
 
     def _look(self) -> None:
         state, election = self._state, self._election
@@ -128,7 +128,7 @@ class ReadIndex:
         state.ask(TXN, question, answered, LOOK_TIMEOUT_USEC)
 
     def _learn(self, answer: Answer, tokens: list[int], created: int | None) -> None:
-        """Draw the conclusions; ``created`` is the term of this node's office when it asked."""
+        """Process a poll's response; ``created`` is the term that this node led when it sent the poll."""
         keys, pairs = self._state.keys, {pair.key: pair for pair in answer.pairs}
         leader, marks, newest = (
             pairs.get(name, _NOTHING) for name in (keys.leader, keys.marks, keys.newest)
@@ -147,7 +147,7 @@ class ReadIndex:
         self._watch_the_watch(is_missing=is_missing)
 
     def _watch_the_watch(self, *, is_missing: bool) -> None:
-        """Doubt it when there are changes, and none has come for too long."""
+        """Distrust the watch if etcd has changes and the watch has delivered none for too long."""
         now, told = self._state.now, (self._reader.batches, self._reader.marks)
         if not is_missing:
             self._missing_since = None

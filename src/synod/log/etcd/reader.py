@@ -134,7 +134,7 @@ class Reader:
         return read_entries()
 
     def _read_all(self, picture: _Picture, prefix: str, found: list[Pair], then: Callable[[], None]) -> None:
-        """Read all pairs whose names begin with ``prefix``, as they were when the picture was begun."""
+        """Read all pairs whose names begin with ``prefix``, as they were when the full read began."""
 
         def ask() -> None:
             first = after(found[-1].key) if found else prefix

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Questions to etcd's JSON gateway, as plain values.
+"""Requests to etcd's JSON gateway, as plain values.
 
 What they mean is in etcd's documentation of its API (etcd.io, "etcd API" and "gRPC gateway"): names and
 values are Base64, numbers of 64 bits are strings.

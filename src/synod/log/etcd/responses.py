@@ -35,7 +35,7 @@ class Pair:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What etcd answered; fields that the question did not ask for have their defaults."""
+    """A response of etcd; fields that the request did not ask for have their defaults."""
 
     revision: int = 0
     """etcd's own when it answered."""
@@ -53,7 +53,7 @@ class Answer:
 
 
 def read_answer(body: Mapping[str, object]) -> Answer:
-    """Read an answer; raise MalformedError for what etcd does not say."""
+    """Parse a response; raise MalformedError for anything that etcd would not send."""
     ranges = [body, *_ranges(body)]
     return Answer(
         revision=_number(_record(body, "header"), "revision"),

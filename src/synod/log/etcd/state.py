@@ -20,7 +20,7 @@ from synod.log.protocol.timing import Timing
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refusal:
-    """There was no answer to work with."""
+    """A request got no usable response."""
 
     reason: str
     is_definite: bool

@@ -6,11 +6,11 @@ from typing import Final
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 
 LOOK_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""Between two looks at etcd when nobody asks for one: a loss of the quorum shows after two of them."""
+"""Interval between polls of etcd while no caller waits; a loss of the quorum shows after two polls."""
 
 MARK_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""For how long a leader may go on confirming after it began to write its key: one write in that time is all
-that its office costs. The same on all nodes, whatever their settings: successors rely on it.
+"""How long a leader may keep confirming after it began to write its key, so leadership costs one write in
+this time. It is the same on all nodes, whatever their settings, because successors rely on it.
 """
 
 DRIFT_PERCENT: Final = 1
@@ -20,8 +20,8 @@ LEASE_SEC: Final = 2
 """Life of a leader's key that is not kept alive: the least that etcd grants by default."""
 
 VACANCY_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""What etcd may need to elect a leader, if its own was lost as well: twice ``--election-timeout``, whose
-default is 1 s. Nobody can be put into the office or out of it before.
+"""The time that etcd may need to elect its own leader, if that was lost as well: twice
+``--election-timeout``, whose default is 1 s. No node can gain or lose leadership before that.
 """
 
 RETRY_USEC: Final = Usec(100 * USEC_PER_MSEC)
@@ -30,7 +30,7 @@ leases are running out while etcd elects one.
 """
 
 LOOK_TIMEOUT_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""How long a look is waited for: then the next member of etcd is asked, before a leader has to resign."""
+"""Timeout of a poll: the next member of etcd is then tried, before a leader has to resign."""
 
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)
 """How long everything else is waited for: an election of etcd's and a slow disk fit in."""

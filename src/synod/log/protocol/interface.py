@@ -42,7 +42,7 @@ class LogCore(Protocol):
 
     @property
     def vacancy(self) -> Usec:
-        """How long a leader that is lost may keep its office, where others than the nodes watch over it."""
+        """How long a lost leader may remain the leader, where an external service tracks leadership."""
 
     @property
     def commit_index(self) -> Index:

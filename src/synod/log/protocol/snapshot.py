@@ -23,7 +23,7 @@ _LENGTH: Final = struct.Struct(">I")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heard:
-    """Which requests of one client have taken effect; see requests.py."""
+    """Which requests of one client have taken effect; see dedup.py."""
 
     client: NodeName
     boot: str

@@ -128,7 +128,7 @@ class Election:
                                              last_term=state.log.last_term, transfer=transfer))
 
     def go_on_alone(self, absent: NodeName) -> None:
-        """Begin a term whose first entry makes the partner a learner; see pair.py."""
+        """Begin a term whose first entry makes the partner a learner; see protocol/two_node.py."""
         state = self._state
         state.absent = absent
         if state.posture is Role.LEADER:

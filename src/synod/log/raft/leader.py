@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One term of office: what a node does only while it leads.
+"""The leader's role: what a node does only during a term in which it leads.
 
 Check-quorum (dissertation, section 6.2): a leader that no majority has answered for an election timeout
 resigns, so that its clients learn it and its followers are free to elect. Membership changes: chapter 4;
@@ -19,10 +19,10 @@ from synod.log.raft.state import State
 
 
 class Leadership:
-    """The office of leader in one term; thrown away with it."""
+    """The leader's state for one term; discarded when the term ends."""
 
     def __init__(self, state: State) -> None:
-        """Take office: a majority has just voted for this node."""
+        """Become the leader: a majority has just voted for this node."""
         self._state = state
         self.replication = Replication(state)
         self._barriers = Barriers()
@@ -223,7 +223,7 @@ class Leadership:
         return True
 
     def abandon_reads(self) -> None:
-        """Refuse the reads of other nodes that are still open, at the end of the term of office."""
+        """Refuse the pending reads of other nodes, because this node no longer leads."""
         for barrier in self._barriers.abandon():
             if barrier.asker is not None:
                 self._state.send(barrier.asker, barrier.reply(None))

@@ -19,11 +19,11 @@ Laws
 
 Theory of operation
 
-``step`` hands events to the part concerned (Election, Following, Leadership, Clients). Whoever has won or
-lost an office knows it before the next event; the other conclusions are drawn once for all that came: what
-is committed, what has to be written, what peers lack, what changed outside. A node campaigns after a silence
-of ``election_min`` to ``election_max``, or soon after its leader's stream was reset. The term of office of a
-leader is one Leadership object, dropped with the office.
+``step`` passes events to the component concerned (Election, Follower, Leadership, Clients). A node that wins
+or loses leadership changes its role before the next event. Everything else is computed once for the whole
+batch: the commit index, the entries to write and to send, and changes of the soft state. A node campaigns
+after a silence of ``election_min`` to ``election_max``, or soon after its leader's stream was reset. A
+leader's state is one Leadership object, which is dropped when the node steps down.
 """
 
 from typing import Final
@@ -256,7 +256,7 @@ class Raft:
             self._election.arm()
 
     def _ask(self, event: Propose | ReadIndexRequest | ChangeMembership | TransferLeadership) -> None:
-        """Digest the wish of a caller on this node."""
+        """Handle a request from a caller on this node."""
         state, reason = self._state, "this node is not the leader"
         match event:
             case Propose() if self._has_failed:
@@ -353,7 +353,7 @@ class Raft:
     # Conclusions
 
     def _settle_leadership(self) -> None:
-        """Take office, or leave it."""
+        """Become the leader, or step down."""
         state = self._state
         if state.posture is Role.PRE_CANDIDATE and self._election.is_won:
             self._election.campaign()

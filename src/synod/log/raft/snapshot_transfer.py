@@ -17,7 +17,7 @@ class Outgoing:
     """The leader's end: what one peer has, and what is under way to it."""
 
     def __init__(self, snapshot: Snapshot, term: Term, data: bytes | None) -> None:
-        """Begin to send in a term of office; ``data`` are the snapshot's bytes, if somebody has them."""
+        """Begin a transfer in a leader's term; ``data`` are the snapshot's bytes, if they are loaded."""
         self.index = snapshot.index
         self.data = encode_snapshot(snapshot) if data is None else data
         self._last_term = snapshot.term

@@ -64,7 +64,7 @@ class State:
         """
 
         self.absent: NodeName | None = None
-        """Who was proved to be off and not heard since; see pair.py for what follows from it."""
+        """Who was proved to be off and not heard since; see protocol/two_node.py for the consequences."""
 
         self.snapshot = snapshot
         """The newest that is durable; what is gone from the log is in it."""
@@ -139,13 +139,13 @@ class State:
         return partner(self.name, self.views.open_after(self.commit))
 
     def agreed(self, values: Mapping[NodeName, int]) -> int:
-        """Return the highest value that a majority of every electorate has reached."""
+        """Return the highest value that a majority of every voter set has reached."""
         if self.absent is not None and self.absent == self.partner:
             values = {**values, self.absent: values[self.name]}
         return min(reached(voters, values) for voters in self.electorates)
 
     def is_elected(self, votes: Mapping[NodeName, bool]) -> bool:
-        """Whether these votes are a majority of every electorate."""
+        """Whether these votes are a majority of every voter set."""
         if self.absent is not None and self.absent == self.partner:
             votes = {**votes, self.absent: votes.get(self.name, False)}
         return all(tally(voters, votes) is Outcome.WON for voters in self.electorates)

@@ -1,15 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Any log core as an OrderedLog: callers' questions to events, effects to their answers.
+"""Presents any log core as an OrderedLog: turns calls into events, and effects into their results.
 
-Knows no disk, no network and no engine: what a core asks of the world goes to a performer.
+The driver knows no disk, network or engine: it passes the core's I/O effects to an executor. Each caller
+waits for its result for a limited time.
 
-Callers that wait for the core's answer, each for a limited time.
-
-The numbers of one member's appends.
-
-Law: a retry is recognised among the latest WINDOW numbers (log.protocol.dedup), and an older one is taken
-     for what took effect long ago. So no number is wasted on what was refused: callers that try again and
-     again while there is no quorum would make the log forget whose outcome is open.
+A retry is recognised only among a member's latest WINDOW request numbers (log.protocol.dedup); an older
+number is assumed to have taken effect. The number of a refused append is therefore reused. Otherwise callers
+that keep retrying without a quorum would push requests with an open outcome out of the window.
 """
 
 import asyncio
@@ -77,7 +74,7 @@ Change = tuple[Operation, NodeName]
 
 
 class Questions(Generic[KeyT, AnswerT]):
-    """Open questions of one kind, by what the answer will name."""
+    """Pending requests of one kind, by the key that their response will carry."""
 
     def __init__(self, late: Callable[[KeyT], SynodError]) -> None:
         """``late`` says what it means that there was no answer in time."""
@@ -142,7 +139,7 @@ class Questions(Generic[KeyT, AnswerT]):
 
 
 class Numbers:
-    """Counts from 1."""
+    """Allocates the request numbers of one member's appends, from 1."""
 
     def __init__(self) -> None:
         self._last = 0

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Colocation: a primary's place bends the tables of its dependents, and their wishes bend the primary's.
+"""Colocation: a primary's node changes its dependents' scores, and their preferences change the primary's.
 
 Scores of dependents, and of theirs in turn, reach the primary through a factor: the score of the colocation
 as a fraction of INFINITY. What would leave no node at all is dropped.
@@ -102,7 +102,7 @@ def single(value: float) -> float:
     return rounded
 
 
-# A dependent's wishes
+# A dependent's preferences
 
 
 def heed(primary: Item, colocation: Colocation) -> None:
@@ -267,7 +267,7 @@ def _value(item: Item, node: str, attribute: str) -> str | None:
 
 
 def go_with(item: Item, colocation: Colocation) -> None:
-    """Place the primary if need be, then bend the dependent's table; no wish may leave it without a node."""
+    """Place the primary if needed, then adjust the dependent's scores; a preference must leave it a node."""
     before, primary = item.table, colocation.primary
     if not primary.is_assigned:
         primary.assign("", stops=True)

@@ -28,7 +28,7 @@ class Primitive(Item):
     __slots__ = ()
 
     def assign(self, prefer: str, *, stops: bool) -> str:
-        """Place partners first, add up all wishes, and take the best node."""
+        """Place partners first, add up all preferences, and take the best node."""
         parent = self.parent
         if parent is not None and not parent.is_assigning:
             parent.assign(prefer, stops=stops)
@@ -60,10 +60,11 @@ class Primitive(Item):
         return self.assigned
 
     def negotiate(self) -> None:
-        """Hear those it goes with and those that go with it: musts before wishes.
+        """Apply the colocations in both directions, mandatory ones before optional ones.
 
-        Nobody can talk it out of the only node that is left, and unless more than one primary asks for its
-        scores, those do not matter any more. That keeps a chain from asking its whole rest at each link.
+        No colocation can take away the only remaining node, and then the scores no longer matter unless more
+        than one primary asks for them. That keeps each link of a chain from evaluating the whole rest of the
+        chain.
         """
         ours, theirs = leaders(self), followers(self)
         is_asked = self.parent is not None or len(ours) > 1

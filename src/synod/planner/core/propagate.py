@@ -30,7 +30,7 @@ _ROUNDS_MAX: Final = 200
 
 
 def settle(draft: Draft) -> None:
-    """Look at all actions whose surroundings have changed."""
+    """Update all actions whose predecessors or successors have changed."""
     seen: dict[Action, int] = {}
     for action in draft.actions:
         block_dependents(action)

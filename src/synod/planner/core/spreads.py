@@ -50,7 +50,7 @@ class Crowds:
                 crowd.count[crowd.values[node]] += sign
 
     def thin(self, resource: str, table: Table, has_choice: Callable[[Table], bool]) -> Table:
-        """Rule out the nodes that are full for a resource; musts before wishes, which leave a choice."""
+        """Rule out the nodes that are full for a resource; mandatory spreads come before optional ones."""
         for crowd in sorted(self._of.get(resource, ()), key=lambda crowd: crowd.is_preference):
             left = {node: -INFINITY if crowd.is_full(node) else score for node, score in table.items()}
             if not crowd.is_preference or has_choice(left):

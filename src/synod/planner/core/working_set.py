@@ -71,11 +71,11 @@ class Colocation:
     """Whether an administrator asked for it."""
     has_influence: bool = True
     is_heard: bool = False
-    """Whether the dependent's wishes were added to the primary's when it was placed."""
+    """Whether the dependent's preferences were added to the primary's when it was placed."""
 
     @property
     def is_mandatory(self) -> bool:
-        """Whether it is a must, not a wish."""
+        """Whether the colocation is mandatory."""
         return not -INFINITY < self.score < INFINITY
 
 

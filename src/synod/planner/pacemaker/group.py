@@ -88,7 +88,7 @@ class Group(Item):
             order(member, "demote", last, "demote", SEQUENCE)
 
     def follow(self, primary: Item, colocation: Colocation) -> int:
-        """Follow with the first member; without colocation inside, all of them have wishes only."""
+        """Colocate the first member; a group without internal colocation takes only optional colocations."""
         if self.facts.is_colocated:
             change = self.children[0].follow(primary, colocation)
         elif colocation.score >= INFINITY:

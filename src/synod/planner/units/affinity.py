@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who would rather be with whom, or apart: PreferWith= and PreferApart=, whoever of the two says so.
+"""Affinity between units: PreferWith= and PreferApart=, whichever of the two units declares it.
 
-Decides how many points that gives a node. They are wishes: none of them rules a node out. Sources:
-synod-unit(5), "Placement"; for units without a place, Pacemaker's finite colocations.
+Computes the points that an affinity gives a node. Affinities are preferences and never rule a node out.
+Sources: synod-unit(5), "Placement"; for units that are not placed yet, Pacemaker's finite colocations.
 """
 
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ class Affinities:
                     yield from self._look_ahead(other, node, key, one)
 
     def _look_ahead(self, other: Row, node: NodeName, key: str, request: Affinity) -> Iterator[Reason]:
-        """Yield what speaks against a node if another unit, which has no place yet, is to have its wish."""
+        """Yield the penalties for a node on which the affinity of an unplaced unit could not be met."""
         spots = self._find_spots(other)
         if key == "PreferWith" and spots and node not in spots:
             yield Reason(-request.score, f"{other.unit} may not run there and has {key}={request}")
@@ -75,7 +75,7 @@ def _is_to_be_placed(row: Row, placed: Placed) -> bool:
 
 
 def _preferences(spec: UnitSpec | None) -> Iterator[tuple[str, int, Affinity]]:
-    """Yield what a unit says of others: the key, its sign, and the wish."""
+    """Yield a unit's affinities to other units: the key, its sign, and the affinity."""
     if spec is not None:
         yield from (("PreferWith", 1, one) for one in spec.prefer_with)
         yield from (("PreferApart", -1, one) for one in spec.prefer_apart)

@@ -30,7 +30,7 @@ def refusal(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> str
 
 
 def obstacles(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Iterator[Reason]:
-    """Yield all that keeps a node from running one more instance of a unit, whatever its followers wish."""
+    """Yield every reason why a node cannot run one more instance of a unit, ignoring its followers."""
     return (reason for reason in reasons(state, row, node, placed) if reason.points == -INFINITY)
 
 
@@ -178,7 +178,7 @@ def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> b
 
 
 def is_heard(other: Row, row: Row) -> bool:
-    """Whether the wishes of a unit count for one that it would be with, or apart from (Influence=)."""
+    """Whether a unit's preferences count for a unit that it is placed with or apart from (Influence=)."""
     return other.spec is None or other.spec.has_influence or not row.has_been_up
 
 

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The board on which instances are placed one after the other: units and nodes in the words of the core.
+"""Places instances one after the other, by translating units and nodes into the terms of the planner core.
 
-Decides who has a say in where an instance goes. Adding up, dropping wishes that would leave no node, and
-choosing are the core's, as for an imported configuration. Where clusters of units differ is data:
-``NATIVE``, and the order in which they are placed.
+This module decides which units influence where an instance goes. The core adds up the scores, drops
+preferences that would leave no node, and chooses, as it does for an imported configuration. The differences
+from Pacemaker are data: ``NATIVE``, and the order of placement.
 """
 
 from collections import Counter

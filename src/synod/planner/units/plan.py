@@ -15,10 +15,9 @@ Law 2: units are placed by Priority=, then by name, those that others follow bef
        it would have to make room. So the same state gives the same plan on any leader, in whatever order it
        came about, and what was placed is not sent away by the next plan.
 
-Grants in advance: what the leader would plan after a start goes into the log with that start.
-
-A plan follows from the state alone, so any node can make it; that saves the second of two commits. The
-grants count only if the wish meets the very state that they were planned for. Else the leader plans, as
+A node can also plan in advance: a plan follows from the state alone, so the grants that the leader would
+make after a start go into the log with that start, which saves the second of two commits. They count only if
+the start request is applied to exactly the state that they were planned for. Otherwise the leader plans, as
 after any other entry.
 """
 
@@ -413,9 +412,9 @@ class _Draft:
 
 
 def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> SetDesired:
-    """Return the wish of a node that a unit starts; the state is left as it is.
+    """Return a node's request to start a unit, with grants planned in advance; the state is not changed.
 
-    It has no grants where others would have to make room first: a wish takes nothing back.
+    The request has no grants if other units would have to make room first, because it cannot revoke any.
     """
     request = SetDesired(unit=unit, desired=Desired.STARTED, node=node)
     if unit not in state.rows or state.rows[unit].spec is None:

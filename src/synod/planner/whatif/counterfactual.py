@@ -130,7 +130,7 @@ class _Search:
                     yield self._note((*need, *more))
 
     def _needs(self) -> Iterator[Chosen]:
-        """Yield for each site what nothing else can take the place of; of a hopeless one nothing."""
+        """Yield for each site the changes that have no alternative; nothing for an unsatisfiable site."""
         state = self._dry_run.state
         row = state.rows.get(self._unit)
         if row is None or adoption.differing(row, state.specs):

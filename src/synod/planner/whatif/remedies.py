@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What could be otherwise: each remedy in words, as a command line, and as the entries of the log behind it.
+"""Suggested changes, each as text, as a command line, and as the log entries that it would cause.
 
-Decides what a remedy costs whoever applies it. Refuses to know where one is needed (``hindrances``) and
-whether it would help, which is found by trying (``counterfactual``).
+This module also rates the effort of applying a change. ``blockers`` finds where a change is needed, and
+``counterfactual`` tries whether it would help.
 """
 
 from collections.abc import Callable, Iterable

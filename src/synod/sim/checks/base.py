@@ -145,7 +145,7 @@ class OrderChecker(Checker):
     def _is_out_of_reach(
         self, machine: Machine, unit: UnitName, other: Machine, dependent: UnitName
     ) -> bool:
-        """Whether a node could not wait for another one: it has to stop before its fuse fires.
+        """Whether a node could not wait for another one, because it must stop before its watchdog expires.
 
         What was granted since it was cut off it does not know. After the answer the unit may have waited for
         others that stop before it.
@@ -212,8 +212,8 @@ class OrderChecker(Checker):
     def _may_be_unknown(self, machine: Machine, provider: UnitName) -> bool:
         """Whether a node may not have heard of a provider's end, lately or while it was cut off.
 
-        That is a crash, or a stop for which its node could not wait. An agent that stands still hears
-        nothing; the fuse or the agent's own watchdog puts an end to that.
+        The provider crashed, or its node could not wait before it stopped it. A stalled agent receives
+        nothing until the node's watchdog, or the agent's own, ends the stall.
         """
         if machine.agent is not None and machine.agent.is_frozen:
             return True
@@ -263,7 +263,8 @@ class OrderChecker(Checker):
                 is_running = other.is_on and other.services.show(name).is_populated
                 # As on one node, a dependency that comes while its provider's stop waits changes nothing.
                 is_late = self._annotated[other.name, name] > self._asked.get((machine.name, unit), 0)
-                # Who has to stop before the fuse fires waits for units, like PID 1, not for what they leave.
+                # A node that must stop before its watchdog expires waits, like PID 1, for units but not for
+                # their leftover processes.
                 is_left_over = other is machine and unit in self._yielded and is_down(other, name)
                 is_left_over = is_left_over or (other is machine and _has_resisted(machine, name))
                 is_excused = is_late or is_left_over or self._is_out_of_reach(machine, unit, other, name)

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What must hold of exclusive units at every moment (architecture, I1 and I2; safety sections 2 and 3).
+"""Invariants of grants and of desired states.
 
-The simulated world knows the truth: which processes live, on nodes that are cut off and on those not yet
-reset as well. The log says who may run them. The two are compared whenever either changes.
+Exclusive units (architecture, I1 and I2; safety sections 2 and 3): the simulator knows which processes are
+alive, also on nodes that are partitioned or not yet reset, and the log says which nodes may run them. The
+two are compared whenever either changes.
 
-What must hold of wishes (safety section 6): somebody's word, and never over a newer one.
+Desired states (safety section 6): every change was requested by somebody, and never overrides a newer one.
 """
 
 from synod.base.ids import NodeName, UnitName
@@ -31,7 +32,7 @@ from synod.sim.machine.unit_files import GRANT, LEASE
 
 
 class Words:
-    """What was said of each unit, as far as it is in the log."""
+    """Checks the changes of desired state in the log against the requests that were made."""
 
     def __init__(self) -> None:
         self.stopped: dict[UnitName, None] = {}
@@ -113,7 +114,7 @@ class GrantChecker(Checker):
             self._check_watchdog(machine, f"the gate of {unit} opens")
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look at a fuse that was put out."""
+        """Check that the watchdog was not disarmed while it is needed."""
         if unit == WATCHDOG and old == "active" and self._needs_watchdog(machine):
             self._check_watchdog(machine, "it is put out")
 
@@ -164,7 +165,7 @@ class GrantChecker(Checker):
             known = self.state.specs.by_digest.get(row.reports.get(machine.name, "")) if row else None
         return spec is not None and spec.is_exclusive and (known is None or known.is_exclusive)
 
-    # Leases and fuses
+    # Leases and watchdogs
 
     def _precede(self, command: Command) -> None:
         """Look at what must be true when an entry takes effect."""
@@ -186,8 +187,8 @@ class GrantChecker(Checker):
         if isinstance(command, SetNode) and command.has_watchdog:
             machine = self._machines[command.node]
             agent = machine.agent
-            # While a promise was on its way an annotation may have come to limit what runs there: its agent
-            # knows, and lights the fuse with the next lease.
+            # An annotation may have limited a unit there while the node's command was in flight: its agent
+            # knows that, and arms the watchdog with the next lease.
             is_known = agent is not None and not agent.is_frozen and not agent.node.view.is_protected
             if machine.boot == command.boot and self._needs_watchdog(machine) and not is_known:
                 self._check_watchdog(machine, "it is promised")

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """No node runs in circles: what it asks of PID 1, and of the log, is bounded in each second.
 
-Such a loop breaks no other law, and may be over before the end of a storm, where rest is required.
+Such a loop violates no other invariant, and may end before the convergence check of a fuzz run.
 """
 
 from collections import Counter

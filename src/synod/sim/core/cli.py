@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What ``python -m synod.sim`` and ``python -m synod.sim.log`` share: play a storm and tell of it."""
+"""The command line of ``python -m synod.sim`` and ``python -m synod.sim.log``: replay a fuzz run."""
 
 import sys
 from collections.abc import Callable, Iterator, Sequence
@@ -26,7 +26,7 @@ class World(Protocol):
 
 
 class FuzzRun(schedules.FuzzRun, Protocol):
-    """A storm that people want to hear of."""
+    """A fuzz run that can describe itself and its result."""
 
     @property
     def world(self) -> World:
@@ -44,10 +44,10 @@ FuzzRunT = TypeVar("FuzzRunT", bound=FuzzRun)
 
 def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | None], FuzzRunT],
         play: Callable[[FuzzRunT], object]) -> int:  # fmt: skip
-    """Play the storm of a seed, or some of its deeds.
+    """Play the fuzz run of a seed, or only some of its faults.
 
-    Return 0 if all held, 1 if not, 2 for a wrong call, 3 if nobody can tell. A storm that fails as a whole
-    is played again and again to find the few deeds that are to blame.
+    Return 0 if all invariants held, 1 if not, 2 for a usage error, 3 if the result is undecided. A complete
+    run that fails is replayed repeatedly to find a small set of faults that causes the failure.
     """
     try:
         seed, *some = arguments

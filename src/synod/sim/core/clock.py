@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Virtual time and seeded chance: the two things that make a run repeatable.
+"""Virtual time, timers and seeded randomness, which together make a run repeatable.
 
-Actions due at the same moment run in the order in which they were asked for. Chance comes from named streams
-of one seed, so that one more draw in one place does not change what happens everywhere else.
-
-The timer of a core: rings at its deadline, wherever that has moved meanwhile.
+Actions due at the same moment run in the order in which they were scheduled. An alarm follows a core's
+deadline wherever it moves. Random numbers come from named streams of one seed, so that an additional draw in
+one place does not change the draws elsewhere.
 """
 
 import heapq
@@ -30,7 +29,7 @@ class Rng:
         self._random = random.Random(self._seed)  # noqa: S311 (a run has to be repeatable)
 
     def fork(self, *purpose: object) -> "Rng":
-        """Return the dice of a purpose, whatever was drawn from these."""
+        """Return an independent generator for a purpose, unaffected by draws from this one."""
         return Rng(self._seed, *purpose)
 
     def below(self, limit: int) -> int:

@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What clients asked of a register and what they were told, in the order in which they saw it.
+"""Histories of client operations on registers, and the sequential specification that they must satisfy.
 
 A history is written as JSON lines, one per operation, so that one of real nodes, or of another system, can
 be judged as well:
 
     {"client": "n1/2", "key": "x", "call": ["write", 7], "begun": 3, "ended": 8, "answer": null}
 
-``begun`` and ``ended`` are times of any one clock, or places in one order; at the same time means
-concurrent. Without ``ended`` the outcome is unknown: the operation may take effect whenever it likes, or
-never. What has certainly failed had no effect, and is left out.
-
-What a register does when one client uses it: the law that many clients must not be able to refute.
+``begun`` and ``ended`` are times of any one clock, or positions in one order; equal values mean concurrent.
+Without ``ended`` the outcome is unknown: the operation may take effect at any later time, or never. An
+operation that certainly failed had no effect, and is left out.
 """
 
 import json

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Deeds drawn beforehand, of which some can be left out: how a schedule that fails becomes a short one.
+"""Fault schedules from which faults can be omitted, so that a failing schedule can be shrunk.
 
-Deeds are called by their numbers, as in ``3,9-14``. Who is left out still takes its time, so that the others
-happen when they did.
+Faults are selected by number, as in ``3,9-14``. The delay of an omitted fault still passes, so that the
+remaining faults happen at their original times.
 """
 
 import re
@@ -37,7 +37,7 @@ Played = TypeVar("Played")
 
 
 def choose(faults: Sequence[TimedT], numbers: Iterable[int] | None) -> Iterator[tuple[int, TimedT]]:
-    """Yield the deeds of these numbers, all by default, each with the time to let pass before it."""
+    """Yield the faults with these numbers, all by default, each with the delay before it."""
     chosen, waited = None if numbers is None else dict.fromkeys(numbers), 0
     for number, fault in enumerate(faults):
         waited += fault.after_usec
@@ -59,7 +59,7 @@ def parse_numbers(text: str) -> tuple[int, ...]:
 
 
 def name_fuzz_run(module: str, seed: object, numbers: Sequence[int] | None) -> str:
-    """Return the command that plays a storm again, with the deeds of these numbers only."""
+    """Return the command that replays a fuzz run with only the faults of these numbers."""
     some = "" if numbers is None else f" {_format_numbers(numbers)}"
     return f"PYTHONPATH=src /usr/bin/python3 -B -m {module} {seed}{some}"
 
@@ -78,10 +78,10 @@ def _format_numbers(numbers: Sequence[int]) -> str:
 def endure(make: Callable[[int, Sequence[int] | None], FuzzRunT], play: Callable[[FuzzRunT], Played],
            seed: int,
            tries: int = TRIES_MAX) -> Played:  # fmt: skip
-    """Play the storm of a seed; if it fails, fail with as few of its deeds as break the same law.
+    """Play the fuzz run of a seed; if it fails, fail with the fewest faults that violate the same invariant.
 
-    ``make`` gets the seed and the numbers of the deeds to be done. The name of a law is what stands before
-    the colon of an AssertionError. UndecidedError says that nobody can tell whether it failed.
+    ``make`` gets the seed and the numbers of the faults to inject. The name of an invariant is the text
+    before the colon of an AssertionError. UndecidedError means that the checker could not decide.
     """
     fuzz_run = make(seed, None)
     try:
@@ -97,7 +97,7 @@ def endure(make: Callable[[int, Sequence[int] | None], FuzzRunT], play: Callable
                 failures.append(error)
                 return True
         except UndecidedError:
-            pass  # neither good nor bad: the deeds that were left out are needed
+            pass  # inconclusive: the omitted faults are needed
         return False
 
     shrink(range(len(fuzz_run.faults)), fails, tries)

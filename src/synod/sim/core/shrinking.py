@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
 TRIES_MAX: Final = 400
-"""Tries after which the best so far has to do: a minute or two of storms."""
+"""Attempts after which the best result so far is accepted: a minute or two of fuzz runs."""
 
 Item = TypeVar("Item")
 

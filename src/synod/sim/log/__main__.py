@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""python -m synod.sim.log SEED [DEEDS]: play one storm over a log again and say what happened."""
+"""python -m synod.sim.log SEED [FAULTS]: replay one fuzz run over a log and print what happened."""
 
 import sys
 

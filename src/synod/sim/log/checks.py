@@ -32,7 +32,7 @@ _DRIFT: Final = 100
 
 
 class Suspect(Protocol):
-    """What the judge looks at: a node and its disk."""
+    """The view that the checker has of a node and its disk."""
 
     name: NodeName
     is_up: bool

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Deeds: what can happen to a log in a storm, one function each."""
+"""The faults and client operations that a fuzz run can inject into a log, one function each."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ class Fault:
     """One thing that happens at a moment of a run."""
 
     after_usec: int
-    """Time since the deed before."""
+    """Time since the previous fault."""
     name: str
     node: NodeName
     other: NodeName
@@ -30,7 +30,7 @@ class Fault:
 
 
 def do(world: SeededWorld, fault: Fault) -> None:
-    """Do one deed; what makes no sense at this moment is left out."""
+    """Inject one fault; skip it if it does not apply at this moment."""
     host = world.hosts[fault.node]
     world.remark(str(fault))
     if host.is_up:

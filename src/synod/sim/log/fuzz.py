@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Storms over a log, drawn from a seed: whatever may go wrong does, and then the log has to recover.
+"""Fuzz runs over a log, drawn from a seed: faults are injected, and then the log has to recover.
 
-At the end every client's history must have an order that explains it, whatever the log below did.
+At the end the clients' history must be linearizable.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,10 +24,10 @@ from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
 
 FAULTS: Final = 100
-"""Things that happen in one storm: enough for several elections, few enough for thousands of storms."""
+"""Faults in one fuzz run: enough for several elections, few enough for thousands of runs."""
 
 _PAUSES_USEC: Final = (20 * USEC_PER_MSEC, 60 * USEC_PER_MSEC, 120 * USEC_PER_MSEC)
-"""Longest time between two of them, in different storms; an election takes 200 ms and more."""
+"""Longest time between two faults; each run picks one value. An election takes 200 ms or more."""
 
 _TIMEOUT_SEC: Final = 120
 """How often something is tried after all faults have ended, 50 ms each time."""
@@ -40,7 +40,7 @@ class FuzzRun:
     world: SeededWorld
     faults: list[Fault]
     kept: Sequence[int] | None = None
-    """The numbers of the deeds that are done; None: all."""
+    """The numbers of the faults to inject; None means all."""
 
     def introduce(self) -> Iterator[str]:
         """Yield who founds the log and who may join."""
@@ -56,7 +56,7 @@ class FuzzRun:
 
 
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
-    """Draw a world and a schedule, of which only some deeds are ``kept``."""
+    """Draw a world and a schedule; ``kept`` selects the faults to inject by number."""
     rng = Rng("log storm", seed)
     voters, joiners = rng.pick((1, 2, 2, 3, 3, 3, 4, 5, 5)), rng.pick((0, 0, 1, 2))
     names = [f"n{number + 1}" for number in range(voters + joiners)]
@@ -69,7 +69,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
 
 
 def play(fuzz_run: FuzzRun) -> SeededWorld:
-    """Let a storm rage and calm down; AssertionError names what does not hold, and the seed."""
+    """Inject the faults, then let the log recover; AssertionError names the violation and the seed."""
     world = fuzz_run.world
     try:
         for host in world.hosts.values():

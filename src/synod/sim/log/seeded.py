@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A world whose network, disks, clocks and clients do what a seed says; deeds.py makes them misbehave.
+"""A world whose network, disks, clocks and clients are driven by a seed; faults.py injects the faults.
 
 A log is given no other clock than CLOCK_BOOTTIME, here and in the agent (agent/local/clock.py), and the
 contracts in pyproject.toml let its core import none: so no wall clock can jump in this world.
@@ -62,7 +62,7 @@ _TRIES: Final = 5
 
 
 class Place:
-    """Where one node stands: its clock, its disk's temper, its clients."""
+    """One node's environment: its clock, its disk's behaviour, and its clients."""
 
     def __init__(self, ppm: int) -> None:
         self.ppm = ppm

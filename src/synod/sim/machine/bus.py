@@ -92,7 +92,7 @@ class Bus:
     # News
 
     def begin(self, span: int) -> None:
-        """Read everything for the first time, within ``span``: the fuse, the annotations, their units."""
+        """Do the initial read within ``span``: the watchdog unit, the annotations, and their units."""
         self._is_reading = span > 0
         if not self._is_reading:
             self.load_specs()

@@ -368,11 +368,11 @@ class Machine:
         """Pass on that a unit has processes, or none any more."""
         self._watch.populated(self, unit, is_populated=is_populated)
 
-    # The fuse
+    # The watchdog
 
     @property
     def watchdog_left(self) -> int:
-        """How long the fuse burns on without being fed."""
+        """Time until the watchdog expires unless it is pinged."""
         return self._watchdog.left
 
     def ping_watchdog(self, until: int) -> None:
@@ -380,7 +380,7 @@ class Machine:
         self._watchdog.feed(until)
 
     def reset(self) -> None:
-        """Reset the machine, as a fuse or a reboot --force --force does: everything ends, then it boots."""
+        """Reset the machine, as the watchdog or reboot --force --force does: all ends, then it boots."""
         if self.is_on:
             self._end_agent(is_silent=self.rng.chance(0.5))
             self.power_cut()

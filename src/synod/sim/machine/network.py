@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Streams between nodes as synod.net gives them: in order while they last, then reset.
+"""The simulated network: streams and datagrams between nodes, with the guarantees of synod.net.
 
-A message is lost only together with its stream. A cut link swallows silently: what was sent waits, and
-arrives after all when the link heals before the heartbeats notice. A killed agent's streams are reset at
-once, those of a machine without power are not. A frozen agent accepts and says nothing.
+A stream delivers in order until it is reset, and a message is lost only together with its stream. A cut link
+reports no error: sent data waits, and still arrives if the link heals before the heartbeat timeout. The
+streams of a killed agent are reset at once, those of a machine without power are not. A frozen agent accepts
+connections and sends nothing.
 
-Datagrams between nodes as synod.net gives them: each may be lost, repeated, or overtaken by a later one.
-
-A cut link swallows them as it swallows streams. Sealing is left out: packets say who sent them. So is the
-replay window, which drops repeated packets; here they arrive, for the core must bear them.
+A datagram may be lost, duplicated or reordered, and a cut link drops it. Sealing is not simulated: packets
+name their sender. Nor is the replay window, so duplicates arrive, and the core must tolerate them.
 """
 
 from collections import deque

@@ -232,13 +232,13 @@ def units_below(run: dict[str, int], folder: str) -> tuple[UnitName, ...]:
 
 
 def put_saved_state(run: dict[str, int], unit: UnitName, saved_state: SavedState) -> None:
-    """Write a memo; a file holds a number here, so its text is a part of its name."""
+    """Write a saved state; a simulated file holds only a number, so the text is part of the name."""
     for path in [path for path in run if path.startswith(f"{SAVED_STATE}{unit}/")]:
         del run[path]
     run[f"{SAVED_STATE}{unit}/{format_saved_state(saved_state)}"] = 0
 
 
 def saved_states_of(run: dict[str, int]) -> dict[UnitName, SavedState]:
-    """Return the memos that an earlier agent left in /run/synod."""
+    """Return the saved states that an earlier agent left in /run/synod."""
     found = [path.split("/", 2) for path in run if path.startswith(SAVED_STATE)]
     return {UnitName(unit): record for _, unit, text in found if (record := parse_saved_state(text))}

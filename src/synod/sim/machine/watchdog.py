@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The fuse of a machine: PID 1 resets it when synod-fuse.service was not fed in time.
+"""A machine's watchdog: PID 1 resets the machine when the watchdog unit is not pinged in time.
 
 A timer of PID 1 is up to 250 ms late (sd_event_add_time(3), "accuracy"), and the last process ends a moment
 after the reset has begun.
@@ -12,7 +12,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.sim.core.clock import Rng, Timekeeper
 
 WATCHDOG_USEC: Final = 4750 * USEC_PER_MSEC
-"""WatchdogSec= of synod-fuse.service."""
+"""WatchdogSec= of the watchdog unit."""
 LATE_USEC: Final = 250 * USEC_PER_MSEC
 RESET_USEC: Final = 100 * USEC_PER_MSEC
 
@@ -34,12 +34,12 @@ class Watchdog:
         return 0 if self._end is None else max(0, self._end - self._clock.now)
 
     def light(self) -> None:
-        """Begin to burn."""
+        """Arm the watchdog."""
         self._set(self._clock.now + WATCHDOG_USEC)
         self._watch()
 
     def put_out(self) -> None:
-        """End without a reset."""
+        """Disarm the watchdog, without a reset."""
         self._until = self._end = None
 
     def feed(self, end: int) -> None:

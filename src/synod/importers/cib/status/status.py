@@ -101,7 +101,7 @@ def _copies(inventory: Inventory, facts: Resource) -> int:
 
 
 def _block(one: Configured) -> None:
-    """Leave a resource that runs more than once alone; with its group, if that has the same wish."""
+    """Unmanage a resource that is active more than once, and its group if that has the same policy."""
     blocked, parent = [one.facts], one.parent
     is_together = parent is not None and parent.facts.kind in (Kind.GROUP, Kind.BUNDLE)
     if is_together and parent is not None and parent.facts.multiple is Multiple.BLOCK:
