@@ -161,7 +161,7 @@ def test_of_two_amounts_or_spreads_the_later_one_counts():
     assert [str(spread) for spread in found.spread] == ["zone"]
 
 
-def test_of_two_requests_about_the_same_unit_the_later_one_counts():
+def test_of_two_affinities_to_the_same_unit_the_later_one_counts():
     found = spec("PreferWith=a.service:1 b.service:2", "PreferWith=a.service:3", "PreferApart=a.service:4")
     assert [str(one) for one in found.prefer_with] == ["a.service:3", "b.service:2"]
     assert [str(one) for one in found.prefer_apart] == ["a.service:4"]

@@ -123,7 +123,7 @@ def test_any_bytes_give_a_device_or_one_line(data):
         assert shown.isprintable() or "\n" not in shown
 
 
-def test_unknown_settings_are_passed_over_with_a_word():
+def test_unknown_settings_are_ignored_with_a_warning():
     device, warnings = parse_device(PATH, (LEAST + "Levels=2\n[Other]\nx=y\n").encode())
     assert device.agent == "fence_apc"
     assert warnings == (

@@ -141,7 +141,7 @@ def test_the_watchdog_needs_nobody():
 
 
 def test_the_watchdog_ends_before_the_lease():
-    """Also one that is never fed: it was lit before the lease was asked for."""
+    """Even if it is never pinged, because it was armed before the lease was requested."""
     timing = LeaseTiming()
     watchdog = parse_span(load("synod-fuse.service").value("Service", "WatchdogSec"))
     assert watchdog + timing.spare <= timing.lease

@@ -21,7 +21,7 @@ class FuzzRun(World):
             self.delay = self.rng.choice([2, 20, 120]) * MSEC
         self._added = 0
 
-    def rage(self, troubles: int) -> None:
+    def inject_faults(self, troubles: int) -> None:
         for host in self.hosts.values():
             host.trouble = 1 << 62  # in a fuzz run any node may seem dead
         self.boot_all()
@@ -35,7 +35,7 @@ class FuzzRun(World):
             # Now and then with less than before: the clock that makes incarnations was set back.
             incarnation = self.rng.choice([None, None, 1])
             if incarnation is not None:
-                self.judge.set_back[host.name] = None
+                self.checker.set_back[host.name] = None
             self.boot(host, incarnation=incarnation)
             host.trouble = 1 << 62
         elif host.is_stopped:
@@ -106,10 +106,10 @@ def cluster(nodes: int, seed: int, *, loss: float = 0.0, has_streams: bool = Fal
     return world
 
 
-def fault_rates(seed: int, troubles: int = 30) -> None:
+def play_seed(seed: int, troubles: int = 30) -> None:
     fuzz_run = FuzzRun(seed)
     try:
-        fuzz_run.rage(troubles)
+        fuzz_run.inject_faults(troubles)
         fuzz_run.calm()
     except ViolationError as error:
         error.add_note(f"seed={seed} time={fuzz_run.now}")
@@ -139,14 +139,14 @@ def death(world: FuzzRun, victim: Host) -> None:
     world.run_until(lambda: world.all_think(victim, Status.FAULTY), 5 * SEC + shortest + told)
     if world.now - began < shortest:
         raise ViolationError(f"time to refute: {world.now - began} us")
-    world.judge.demand_no_slander(except_for=victim)
+    world.checker.demand_no_slander(except_for=victim)
 
 
 def loss(nodes: int, seed: int, span: int) -> None:
     """With streams nobody is even suspected, whatever datagrams are lost."""
     world = cluster(nodes, seed, loss=0.05, has_streams=True)
     world.run(span)
-    world.judge.demand_no_slander()
+    world.checker.demand_no_slander()
 
 
 def stalls(seed: int, *, has_streams: bool, is_timer_first: bool) -> None:
@@ -160,7 +160,7 @@ def stalls(seed: int, *, has_streams: bool, is_timer_first: bool) -> None:
         world.resume(staller, is_timer_first=is_timer_first)
         # Two deaf stalls within one period may hide all answers and stay below what is noticed.
         world.run(world.rng.choice([2000, 2300] if is_deaf else [10, 300, 2000]) * MSEC)
-    world.judge.demand_no_slander(except_for=staller)
+    world.checker.demand_no_slander(except_for=staller)
     world.run_until(world.is_content, 30 * SEC)
 
 
@@ -173,7 +173,7 @@ def starvation(seed: int) -> None:
         world.run(world.rng.randrange(100, 900) * MSEC)
         world.resume(starved)
         world.run(1 * MSEC)
-    world.judge.demand_no_slander(except_for=starved)
+    world.checker.demand_no_slander(except_for=starved)
 
 
 def partition(nodes: int) -> None:

@@ -18,7 +18,7 @@ happened.
     lost A B                A's stream to B fell silent
     unplug A / plug A       A's own link goes down, comes up: A is told, and nothing passes
     set A NAME [VALUE]      add A B / remove A B / leave A
-    doomed A B              from now on they may be called faulty though they run
+    expendable A B          from now on they may be called faulty though they run
     state [A B]             print what everyone, or A and B, think
 """
 
@@ -166,13 +166,13 @@ class Stage(World):
         self.step(self._host(name), MemberAdded(name=NodeName(peer)))
 
     def do_remove(self, name: str, peer: str) -> None:
-        self.judge.forget(self._host(name), NodeName(peer))
+        self.checker.forget(self._host(name), NodeName(peer))
         self.step(self._host(name), MemberRemoved(name=NodeName(peer)))
 
     def do_leave(self, name: str) -> None:
         self.step(self._host(name), Leave())
 
-    def do_doomed(self, *names: str) -> None:
+    def do_expendable(self, *names: str) -> None:
         for name in names:
             self._host(name).trouble = 1 << 62
 

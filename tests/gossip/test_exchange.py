@@ -16,7 +16,7 @@ OTHERS = [NodeName(f"member-{number:03}") for number in range(600)]
 def met() -> tuple[World, Host, Host]:
     """Return two nodes in a cluster of many, of which only these two exist."""
     world = World([A, B], has_streams=False)
-    world.judge.see = lambda *_: None  # type: ignore[method-assign]  # the others are make-believe
+    world.checker.see = lambda *_: None  # type: ignore[method-assign]  # the others are make-believe
     world.boot_all()
     world.run(5 * SEC)
     a, b = world.hosts.values()

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.gossip.fuzz import cluster, death, fault_rates, loss, news, partition, stalls, starvation
+from tests.gossip.fuzz import cluster, death, loss, news, partition, play_seed, stalls, starvation
 from tests.gossip.world import SEC
 from tests.paths import ROOT, SRC
 
@@ -16,9 +16,9 @@ PER_TEST = 12
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
-def test_no_fuzz_run_breaks_a_property_and_everybody_finds_together_again(first: int) -> None:
+def test_no_fuzz_run_breaks_a_property_and_the_members_converge(first: int) -> None:
     for seed in range(first, first + PER_TEST):
-        fault_rates(seed)
+        play_seed(seed)
 
 
 @pytest.mark.parametrize("nodes", [3, 4, 5, 10, 30])
@@ -47,10 +47,10 @@ def test_with_streams_nobody_is_slandered_at_five_percent_loss(nodes: int) -> No
 
 @pytest.mark.parametrize("nodes", [3, 5, 20, 60])
 def test_without_streams_nobody_is_buried_at_five_percent_loss(nodes: int) -> None:
-    """The judge would raise; suspicions there are, few, and each refuted in time."""
+    """The checker would raise; suspicions there are, few, and each refuted in time."""
     world = cluster(nodes, 1, loss=0.05)
     world.run(60 * SEC)
-    assert len(world.judge.suspected) <= 6 * nodes
+    assert len(world.checker.suspected) <= 6 * nodes
     world.loss = 0.0
     world.run_until(world.is_content, 10 * SEC)
 
@@ -77,9 +77,9 @@ def test_who_was_cut_off_refutes_and_is_alive_for_all_again(nodes: int) -> None:
 
 TRACE = """
 import hashlib
-from tests.gossip.fuzz import Storm
+from tests.gossip.fuzz import FuzzRun
 
-class Traced(Storm):
+class Traced(FuzzRun):
     def __init__(self, seed):
         super().__init__(seed)
         self.trace = hashlib.sha256()
@@ -89,9 +89,9 @@ class Traced(Storm):
         self.trace.update(repr((self.now, host.name, event, effects)).encode())
         return effects
 
-storm = Traced(3)
-storm.rage(40)
-print(storm.packets, storm.trace.hexdigest())
+run = Traced(3)
+run.inject_faults(40)
+print(run.packets, run.trace.hexdigest())
 """
 
 

@@ -51,7 +51,7 @@ def test_a_peer_can_not_make_a_node_raise(
     received: list[tuple[NodeName, list[Message]]], is_old: bool
 ) -> None:
     world = World(["n1", "n2", "n3"], has_streams=False, has_codec=False)
-    world.judge.see = lambda *_: None  # type: ignore[method-assign]  # what peers lie about is not its affair
+    world.checker.see = lambda *_: None  # type: ignore[method-assign]  # what peers lie about is not its affair
     world.boot_all()
     if is_old:
         world.run(3 * SEC)

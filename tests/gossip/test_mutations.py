@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Known ways to get SWIM wrong; the judge must notice each.
+"""Known ways to get SWIM wrong; the checker must notice each.
 
 A mutation replaces one decision of the core, then the golden scripts are played and every kind of trouble is
 made. If they no longer find it, they have become too mild.
@@ -21,7 +21,7 @@ from synod.gossip.messages import Profile, Rumour, Suspect
 from synod.gossip.myself import Myself
 from synod.gossip.opinions import Opinions
 from synod.gossip.suspicion import Suspicion
-from tests.gossip.fuzz import cluster, death, fault_rates, loss, news, partition, stalls, starvation
+from tests.gossip.fuzz import cluster, death, loss, news, partition, play_seed, stalls, starvation
 from tests.gossip.test_machine import SCRIPTS, play
 from tests.gossip.world import SEC, ViolationError
 
@@ -167,8 +167,8 @@ def strangers_are_answered(patch: pytest.MonkeyPatch) -> None:
 def few_suspicions() -> None:
     world = cluster(20, 1, loss=0.05)
     world.run(60 * SEC)
-    if len(world.judge.suspected) > 6 * 20:
-        raise ViolationError(f"suspicions are few: {len(world.judge.suspected)}")
+    if len(world.checker.suspected) > 6 * 20:
+        raise ViolationError(f"suspicions are few: {len(world.checker.suspected)}")
 
 
 def troubles() -> Iterator[Callable[[], object]]:
@@ -184,7 +184,7 @@ def troubles() -> Iterator[Callable[[], object]]:
     yield few_suspicions
     yield lambda: partition(10)
     for seed in range(60):
-        yield lambda seed=seed: fault_rates(seed)  # type: ignore[misc]
+        yield lambda seed=seed: play_seed(seed)  # type: ignore[misc]
 
 
 def death_of_the_first(seed: int) -> None:
@@ -204,7 +204,7 @@ def hunt() -> ViolationError:
 
 
 @pytest.mark.parametrize("name", sorted(_MUTATIONS))
-def test_the_judge_notices(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_checker_catches_the_mutation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     mutate, properties = _MUTATIONS[name]
     mutate(monkeypatch)
     violation = hunt()

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Nodes that gossip over a network which loses, delays and cuts, in one thread and without a clock.
 
-Everything passes through the codec, but in large worlds. The judge notes who was slandered, and checks after
+Everything passes through the codec, but in large worlds. The checker notes who was wrongly accused, and checks after
 every step what must hold always; it knows nothing of what the world does to the nodes except who is well.
 """
 
@@ -80,7 +80,7 @@ class Belief:
     status: Status
 
 
-class Judge:
+class SafetyChecker:
     """Properties that hold after every step."""
 
     def __init__(self, hosts: dict[NodeName, Host]) -> None:
@@ -145,7 +145,7 @@ class Judge:
 
 
 class World:
-    """All hosts, the judge and the network between."""
+    """All hosts, the checker and the network between."""
 
     def __init__(self, names: Sequence[str], seed: object = 0, timing: Timing | None = None, *,
                  has_streams: bool = True, has_codec: bool = True) -> None:
@@ -156,7 +156,7 @@ class World:
         self.has_streams = has_streams
         self.has_codec = has_codec
         self.hosts = {NodeName(name): Host(NodeName(name)) for name in names}
-        self.judge = Judge(self.hosts)
+        self.checker = SafetyChecker(self.hosts)
         self.loss = 0.0
         self.delay = 2 * MSEC
         self.cut: set[tuple[NodeName, NodeName]] = set()
@@ -190,7 +190,7 @@ class World:
 
     def step(self, host: Host, event: Event) -> tuple[Effect, ...]:
         effects = host.gossip.step(event, Usec(self.now))
-        self.judge.see(self.now, host, effects)
+        self.checker.see(self.now, host, effects)
         for effect in effects:
             if isinstance(effect, SendPacket):
                 self.packets += 1
@@ -265,7 +265,7 @@ class World:
         known = [view.name for view in host.gossip.members]
         for name in known:
             if name not in self.hosts:
-                self.judge.forget(host, name)
+                self.checker.forget(host, name)
                 self.step(host, MemberRemoved(name=name))
         for name in list(self.hosts):
             if name != host.name and name not in known:

@@ -49,7 +49,7 @@ def test_a_grant_is_a_regular_file_that_anyone_can_read(files, paths):
     assert "\nSYNOD_SOURCE=node1\n" in (paths.environments / "db.service").read_text()
 
 
-def test_a_later_agent_waits_for_word_of_where_a_unit_comes_from(files, paths):
+def test_a_later_agent_waits_to_learn_where_a_unit_comes_from(files, paths):
     files.write_grant(grant(source="node1"))
     later = GateFiles(paths)
     later.take_over()

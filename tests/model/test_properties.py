@@ -8,7 +8,7 @@ from synod.model.commands import SetProperty
 from synod.model.state import ClusterState
 
 
-def test_the_last_word_counts_until_it_is_taken_back() -> None:
+def test_the_last_setting_counts_until_it_is_taken_back() -> None:
     state = ClusterState()
     assert value_of(state.properties, STRATEGY) == "utilization"
     words = ("balanced", "balanced"), ("minimal", "minimal"), ("", "utilization"), ("newer", "utilization")

@@ -35,7 +35,7 @@ class Chain:
         self.transaction = Transaction(self.rows, edges, STOP)
 
     def stop(self) -> None:
-        self.transaction.say_stop(DB, is_canceled=False)
+        self.transaction.request_stop(DB, is_canceled=False)
 
     def see(self, unit: UnitName, active: str) -> None:
         news = Observe(node=A, observations=(Observation(unit=unit, active=active),))

@@ -92,7 +92,7 @@ def test_an_annotation_makes_no_loss_of_what_is_none() -> None:
 
 
 @pytest.mark.parametrize(("active", "desired"), [("active", Desired.STARTED), ("inactive", None)])
-def test_what_runs_everywhere_is_wanted_from_then_on(active: str, desired: Desired | None) -> None:
+def test_a_per_node_unit_is_wanted_from_then_on(active: str, desired: Desired | None) -> None:
     state = state_with(EVERYWHERE)
     say(state, "grant north", "grant south")
     assert state.rows[DB].revision == 0

@@ -43,9 +43,9 @@ def tell() -> None:
     both[0].items["b"] = one
     print(both[1].items, both[0] == both[1], both[0].note)
     wrong = lambda: Frozen(name=""), lambda: setattr(one, "name", "b"), lambda: getattr(both[0], "late")
-    for deed in wrong:
+    for action in wrong:
         try:
-            deed()
+            action()
         except (ValueError, AttributeError) as error:
             print(type(error).__name__)
 '''

@@ -64,7 +64,7 @@ RETRY_SEC: Final = 1.0
 STORAGE_SEC: Final = 10.0
 """Between two starts with a disk that is full or does not answer: time for an administrator's question."""
 
-LAST_WORDS_SEC: Final = 0.3
+FLUSH_SEC: Final = 0.3
 """Between leaving and forgetting: the answer to the client and the last acknowledgements go out."""
 REPLY_SEC: Final = 0.05
 """The same when the log has moved. Not more: no lease is renewed before the agents meet in the new one."""
@@ -374,7 +374,7 @@ class Daemon:
         while True:
             await self._has_left.wait()
             self._has_left.clear()
-            await asyncio.sleep(LAST_WORDS_SEC)
+            await asyncio.sleep(FLUSH_SEC)
             asked = list(self.clients.values())
             await self._undo()
             self._gate_files.remove_lease()

@@ -148,8 +148,8 @@ def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
         what = f"conflict: {where}, Instances={most}: nothing is started or stopped before that is cured"
         # On a node that holds a grant a stop would mean all of them.
         left = most - len(row.counted)
-        spared = f" all but {left} of" if left > 0 else ""
-        return f"{what}; run 'systemctl stop {row.unit}' on{spared} {', '.join(sorted(row.found))}"
+        stop_survivors = f" all but {left} of" if left > 0 else ""
+        return f"{what}; run 'systemctl stop {row.unit}' on{stop_survivors} {', '.join(sorted(row.found))}"
     if len(copies) > most:
         return f"conflict: {where}, Instances={most}; stop and start it with: synodctl stop {row.unit}"
     for node in sorted(row.found):

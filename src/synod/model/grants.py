@@ -150,9 +150,9 @@ def _note(
     if row.is_seen_up and not was_up and not is_going:
         transaction.came_up(row)
     elif was_up and not row.is_seen_up and observation.is_stopped and not is_known:
-        transaction.stopped_along(row)
+        transaction.mark_stopped_with(row)
     if row.is_seen_gone and not was_gone:
-        transaction.took_along(row, was_up=was_up)  # nobody but an administrator starts it again
+        transaction.propagate_failure(row, was_up=was_up)  # nobody but an administrator starts it again
 
 
 def _count_oneshot_results(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:

@@ -310,7 +310,7 @@ class NodeRow:
     the log counts on no more than the others wait for.
     """
 
-    def take_word(self, command: SetNode) -> None:
+    def apply_set_node(self, command: SetNode) -> None:
         """Record the incarnation, the watchdog setting and the lease that the node reports."""
         if command.boot != self.boot:
             self.boot, self.has_watchdog, self.lease_usec = command.boot, True, LEASE_USEC

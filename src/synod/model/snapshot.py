@@ -32,7 +32,7 @@ from synod.model.commands import (
 )
 from synod.model.placement import Affinity, Share, Spread, Use
 from synod.model.rows import FailCount, Failure, Grant, NodeRow, Row
-from synod.model.spec import COMPANY, Reaction, UnitSpec
+from synod.model.spec import AFFINITY_FIELDS, Reaction, UnitSpec
 from synod.model.spec_index import SpecIndex
 from synod.model.state import Change, ClusterState
 from synod.model.tickets import Ticket
@@ -185,7 +185,7 @@ def _spec_in(values: Any) -> UnitSpec:
     named["uses"] = tuple(_make(Use, use) for use in named.get("uses", ()))
     named["spread"] = tuple(_make(Spread, spread) for spread in named.get("spread", ()))
     named["when_failed"] = Reaction(named.get("when_failed", Reaction.RECOVER))
-    for field in COMPANY:
+    for field in AFFINITY_FIELDS:
         named[field] = tuple(_make(Affinity, one) for one in named.get(field, ()))
     return UnitSpec(**named)
 

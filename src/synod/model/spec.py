@@ -40,7 +40,7 @@ NODE_LISTS: Final = ("nodes", "avoid_nodes")
 """The fields that list nodes."""
 SPANS: Final = ("dependency_timeout_usec", "failure_expire_usec")
 """Fields that are times above zero."""
-COMPANY: Final = ("prefer_with", "prefer_apart")
+AFFINITY_FIELDS: Final = ("prefer_with", "prefer_apart")
 """The fields that list units with scores."""
 
 
@@ -135,7 +135,7 @@ class UnitSpec:
         for name in NODE_LISTS:
             _check_names(name, getattr(self, name), is_valid=is_node_name)
         _check_names("tickets", self.tickets, is_valid=is_ticket_name)
-        for name in COMPANY:
+        for name in AFFINITY_FIELDS:
             _check_names(name, tuple(one.unit for one in getattr(self, name)), is_valid=is_unit_name)
         _check_unique("where", self.where)
         _check_unique("prefer", tuple(preference.term for preference in self.prefer))

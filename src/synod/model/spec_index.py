@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from synod.base.ids import UnitName
-from synod.model.spec import COMPANY, UNIT_LISTS, UnitSpec, digest
+from synod.model.spec import AFFINITY_FIELDS, UNIT_LISTS, UnitSpec, digest
 
 PIECE_UNITS: Final = 100
 """A piece is full with so many, and with what these are tied to."""
@@ -163,7 +163,7 @@ def _ties(specs: Mapping[UnitName, UnitSpec]) -> dict[UnitName, list[UnitName]]:
     ties: dict[UnitName, list[UnitName]] = {}
     for unit, spec in specs.items():
         named = [(key, name) for key in UNIT_LISTS for name in getattr(spec, key)]
-        named += [(key, one.unit) for key in COMPANY for one in getattr(spec, key)]
+        named += [(key, one.unit) for key in AFFINITY_FIELDS for one in getattr(spec, key)]
         for key, name in named:
             ties.setdefault(unit, []).append(name)
             if key not in _ONE_WAY:

@@ -61,7 +61,7 @@ from synod.model.recovery import (
 )
 from synod.model.rows import NodeRow, Row, barred
 from synod.model.spec_index import Edges, SpecIndex
-from synod.model.tickets import Ticket, note_lacks, take_word
+from synod.model.tickets import Ticket, apply_set_ticket, note_lacks
 from synod.model.transaction import Transaction, is_needed
 
 ALARMS_MAX = 100
@@ -167,17 +167,19 @@ class ClusterState:
             case UnitExited():
                 return self._interrupt(command, index)
             case SetTicket() | Pause() | SetProperty() | CloseLog():
-                return Change(units=self._hear(command, index))
+                return Change(units=self._apply_cluster_command(command, index))
             case NoOp():
                 return Change()
 
     # Cluster and nodes
 
-    def _hear(self, command: SetTicket | Pause | SetProperty | CloseLog, index: int) -> tuple[UnitName, ...]:
+    def _apply_cluster_command(
+        self, command: SetTicket | Pause | SetProperty | CloseLog, index: int
+    ) -> tuple[UnitName, ...]:
         """Apply a command about the whole cluster; return the units that it concerns."""
         match command:
             case SetTicket():
-                return take_word(self.tickets, self.rows, command, index)
+                return apply_set_ticket(self.tickets, self.rows, command, index)
             case Pause():
                 self.is_paused = command.is_paused
                 return pause(self.rows, is_paused=self.is_paused, index=index)
@@ -226,7 +228,7 @@ class ClusterState:
             # The new incarnation is the proof for the grants of the old one; a reboot, for all else too.
             units = self._void(row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
         if command.boot:
-            row.take_word(command)
+            row.apply_set_node(command)
         if NodeState.ONLINE in (command.state, row.state) and command.state is not row.state:
             units += node_changed(self.rows.values(), row.name, is_back=command.state is NodeState.ONLINE)
         row.state, row.since = command.state, index
@@ -295,7 +297,7 @@ class ClusterState:
     def _ask_again(self, row: Row, index: int, *, is_moved: bool = False) -> list[UnitName]:
         again, transaction = ask_again(self.rows, row, index, is_moved=is_moved), self._transaction(index)
         transaction.vanished(row)
-        transaction.make_way(again)
+        transaction.stop_conflicts(again)
         transaction.settle()
         return [*again, *transaction.touched]
 
@@ -350,7 +352,7 @@ class ClusterState:
             return Change(refusal=f"'{command.unit}' is needed")
         transaction = self._transaction(index)
         if command.desired is Desired.STOPPED:
-            transaction.say_stop(command.unit, is_canceled=command.is_canceled)
+            transaction.request_stop(command.unit, is_canceled=command.is_canceled)
         elif refusal := transaction.start(command.unit, is_patient=command.only_if_absent):
             return Change(refusal=refusal)
         transaction.settle()

@@ -36,7 +36,7 @@ class Ticket:
 Tickets = MutableMapping[str, Ticket]
 
 
-def take_word(
+def apply_set_ticket(
     tickets: Tickets, rows: Mapping[UnitName, Row], command: SetTicket, index: int
 ) -> tuple[UnitName, ...]:
     """Take a word about a ticket; return the units that need it."""

@@ -52,7 +52,7 @@ def may_run(row: Row) -> bool:
     return row.is_wanted if row.spec is not None and row.spec.is_exclusive else row.is_seen_alive
 
 
-def fall(
+def propagate_stop(
     rows: Rows, edges: Edges, units: Iterable[UnitName], passes: Callable[[Row], bool], *,
     is_choosy: bool = True,
 ) -> Iterator[Row]:  # fmt: skip
@@ -73,13 +73,19 @@ def fall(
                 queue.append(name)
 
 
-def spared(rows: Rows, edges: Edges, units: Iterable[UnitName]) -> list[tuple[Row, list[UnitName]]]:
+def stop_survivors(rows: Rows, edges: Edges, units: Iterable[UnitName]) -> list[tuple[Row, list[UnitName]]]:
     """List what stands on units by way of a choice, with the stops that hold it and do not reach it now."""
-    above = fall(rows, edges, units, lambda _: True, is_choosy=False)
+    above = propagate_stop(rows, edges, units, lambda _: True, is_choosy=False)
     choosers = [row.unit for row in above if row.spec is not None and row.spec.requires_any]
-    held = [row for row in fall(rows, edges, choosers, lambda _: True, is_choosy=False) if row.stopped_with]
+    held = [
+        row
+        for row in propagate_stop(rows, edges, choosers, lambda _: True, is_choosy=False)
+        if row.stopped_with
+    ]
     causes = dict.fromkeys(name for row in held for name in row.stopped_with if name in rows)
-    reached = {name: {row.unit for row in fall(rows, edges, [name], lambda _: True)} for name in causes}
+    reached = {
+        name: {row.unit for row in propagate_stop(rows, edges, [name], lambda _: True)} for name in causes
+    }
     return [
         (row, [name for name in row.stopped_with if row.unit not in reached.get(name, ())]) for row in held
     ]
@@ -185,22 +191,22 @@ class Transaction:
             if row.is_per_node:
                 row.forget_ends()
             self.touched[name] = None
-        self.let_go(units)
-        self.make_way(units)
+        self.release_stopped_with(units)
+        self.stop_conflicts(units)
         return refusal
 
-    def let_go(self, units: Collection[UnitName]) -> None:
+    def release_stopped_with(self, units: Collection[UnitName]) -> None:
         """Hold nothing any more that went down with units: their next end may be of another kind."""
-        for row in fall(self._rows, self._edges, units, lambda _: True, is_choosy=False):
+        for row in propagate_stop(self._rows, self._edges, units, lambda _: True, is_choosy=False):
             if any(other in units for other in row.stopping.values()):
                 row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
                 self.touched[row.unit] = None
             self._release(row, [other for other in row.stopped_with if other in units])
-        self._spare(units)
+        self._note_survivors(units)
 
-    def _spare(self, units: Iterable[UnitName]) -> None:
+    def _note_survivors(self, units: Iterable[UnitName]) -> None:
         """Hold nothing any more for the want of a provider if it will have one by these units."""
-        for row, causes in spared(self._rows, self._edges, units):
+        for row, causes in stop_survivors(self._rows, self._edges, units):
             self._release(row, causes)
 
     def _release(self, row: Row, causes: list[UnitName]) -> None:
@@ -211,12 +217,12 @@ class Transaction:
             self.touched[row.unit] = None
             self._uphold_anew(row)
 
-    def make_way(self, units: Iterable[UnitName]) -> None:
+    def stop_conflicts(self, units: Iterable[UnitName]) -> None:
         """Stop what conflicts with units that are to start."""
         for conflicting in [conflicting for name in units for conflicting in self._conflicts(name)]:
             self.stop(conflicting)
 
-    def say_stop(self, unit: UnitName, *, is_canceled: bool) -> None:
+    def request_stop(self, unit: UnitName, *, is_canceled: bool) -> None:
         """Stop a unit on a user's request: PID 1 carries out that job even if the unit is down.
 
         What requires one that has ended, or has yet to be recovered, has run on. No barrier will stop that
@@ -235,28 +241,30 @@ class Transaction:
         row.has_been_up, row.fail_counts, row.kept, row.stopped_with, row.awaited = False, {}, None, {}, None
         self.touched[unit] = None
         if not is_canceled:
-            self.stopped_along(row)
+            self.mark_stopped_with(row)
             self._note_stopping(row)
-        self._loosen(row)
+        self._recheck_later(row)
 
     # What happened
 
     def came_up(self, row: Row) -> None:
         """Draw the conclusions from the first instance of what runs everywhere, which needs no word."""
-        self.let_go([row.unit])
+        self.release_stopped_with([row.unit])
         self._uphold_anew(row)
         self.settle()
 
     def serves(self, row: Row) -> None:
         """Draw the conclusions from a unit that is up, for what needs one of several."""
         users = (self._rows[name].spec for name in self._edges.needed_by.get(row.unit, ()))
-        self._spare([spec.unit for spec in users if spec is not None and row.unit in spec.requires_any])
+        self._note_survivors(
+            [spec.unit for spec in users if spec is not None and row.unit in spec.requires_any]
+        )
         self.settle()
 
     def went_down(self, row: Row, *, has_failed: bool) -> None:
         """Start what a unit's end asks for, also when the unit is started again."""
         if row.spec is not None:
-            self._summon(row, row.spec.on_failure if has_failed else row.spec.on_success)
+            self._start_triggered(row, row.spec.on_failure if has_failed else row.spec.on_success)
 
     def ended(self, row: Row, ending: StopReason, *, has_run: bool, is_unclean: bool) -> None:
         """Draw the conclusions from the end of an instance, which has no grant any more."""
@@ -268,22 +276,22 @@ class Transaction:
             row.failure = failure
         if row.grants or row.spec is None:
             return
-        self._loosen(row)
+        self._recheck_later(row)
         if row.failure is not None:
-            self.took_along(row, was_up=row.has_been_up)
+            self.propagate_failure(row, was_up=row.has_been_up)
 
     def vanished(self, row: Row) -> None:
         """Draw the conclusions from a stop, if its unit has crashed or gone with its node instead."""
         if row.unit in row.take_stopped():
             self._hold(self._outliving(row), row)
         if row.desired is Desired.STOPPED and not row.grants:
-            self._loosen(row)
+            self._recheck_later(row)
 
-    def stopped_along(self, row: Row) -> None:
+    def mark_stopped_with(self, row: Row) -> None:
         """Hold what goes down with a unit that is stopped."""
         self._hold(self._companions([row.unit], may_run), row)
 
-    def took_along(self, row: Row, *, was_up: bool) -> None:
+    def propagate_failure(self, row: Row, *, was_up: bool) -> None:
         """Hold what goes down with a unit that has failed, and that nobody but an administrator starts.
 
         A failure is no job: unlike a stop it does not reach what still waits for its start.
@@ -408,12 +416,12 @@ class Transaction:
 
     def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
         """Yield what goes down with units, though it could run without them; and with what ``passes``."""
-        for row in fall(self._rows, self._edges, units, passes):
+        for row in propagate_stop(self._rows, self._edges, units, passes):
             yield from self._edges.stopped_with.get(row.unit, ())
 
     def _note_stopping(self, row: Row) -> None:
         """Note where a stop finds its unit up, and the instances that go down with that."""
-        for one in fall(self._rows, self._edges, [row.unit], may_run):
+        for one in propagate_stop(self._rows, self._edges, [row.unit], may_run):
             if one is row or one.is_per_node:
                 one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}
                 self.touched[one.unit] = None
@@ -438,7 +446,7 @@ class Transaction:
 
     # Who hangs on whom
 
-    def _summon(self, row: Row, names: tuple[UnitName, ...]) -> None:
+    def _start_triggered(self, row: Row, names: tuple[UnitName, ...]) -> None:
         """Start what a unit's end asks for, unless the two have been at it for too long."""
         before, path = self._causes, (*row.causes, row.unit)
         if names and (command := self._stopped_by(row)) is not None:
@@ -458,7 +466,7 @@ class Transaction:
         holders = [holder(self._rows, name) for name in pulled_in(self._rows, row.unit)]
         return next((self._rows[name] for name in holders if name and self._rows[name].is_done), None)
 
-    def _loosen(self, row: Row) -> None:
+    def _recheck_later(self, row: Row) -> None:
         """Look later at a unit that is not wanted any more, at its providers, and at who may run now."""
         spec, conflicts = row.spec, self._edges.conflicts.get(row.unit, ())
         providers = (*spec.pulled_in, *spec.requisite) if spec is not None else ()

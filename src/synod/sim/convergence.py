@@ -24,10 +24,10 @@ from synod.sim.world import World
 
 CONVERGENCE_USEC: Final = 600 * USEC_PER_SEC
 """Waits that may follow from each other: five units, each of which waits for one that never comes."""
-LOOK_USEC: Final = 500 * USEC_PER_MSEC
+POLL_USEC: Final = 500 * USEC_PER_MSEC
 
 
-def calm(world: World) -> None:
+def repair_all(world: World) -> None:
     """Repair everything that is broken."""
     world.network.heal_all()
     world.network.reset_chance = 0.0
@@ -46,7 +46,7 @@ def calm(world: World) -> None:
         machine.devices.update(dict.fromkeys(machine.devices, "works"))
 
 
-def attend(world: World) -> None:
+def bring_up_nodes(world: World) -> None:
     """Act as an operator after an outage: switch everything on, and let every node run units."""
     for machine in world.machines.values():
         if not machine.is_on:
@@ -63,10 +63,10 @@ def attend(world: World) -> None:
             if node.is_drained:
                 world.synodctl(leader.name, Drain(node=name, is_drained=False))
         for row in state.rows.values():
-            cure(world, state, row)
+            resolve_conflicts(world, state, row)
 
 
-def cure(world: World, state: ClusterState, row: Row) -> None:
+def resolve_conflicts(world: World, state: ClusterState, row: Row) -> None:
     """Stop the copies that are too many, as the alarm of a conflict says."""
     most = adoption.limit(row, state.nodes, state.specs)
     if most is not None and row.found and adoption.conflict(row, state.nodes, state.specs):
@@ -82,9 +82,9 @@ def converge(world: World, *, rest_usec: int) -> None:
     """
     until, since = world.clock.now + CONVERGENCE_USEC, world.clock.now
     while since + rest_usec > world.clock.now:
-        attend(world)
-        world.run(LOOK_USEC)
-        reasons = unrest(world)
+        bring_up_nodes(world)
+        world.run(POLL_USEC)
+        reasons = divergence(world)
         if reasons:
             since = world.clock.now
         if since >= until:
@@ -99,7 +99,7 @@ def agree(world: World) -> None:
             raise ViolationError(f"I5 replay: {machine.name} knows another state than the log says")
 
 
-def unrest(world: World) -> list[str]:
+def divergence(world: World) -> list[str]:
     """List how the undisturbed cluster differs from its desired state; empty if it has converged."""
     leader = world.leader()
     if leader is None or leader.agent is None:
@@ -116,7 +116,10 @@ def unrest(world: World) -> list[str]:
             return [f"{machine.name} is busy"]
         if is_active(machine, WATCHDOG) and not _needs_watchdog(machine.agent.node):
             return [f"the fuse of {machine.name} burns for nothing"]
-    reasons = (_unrest_of(world, node, unit) or _untold(world, row) for unit, row in node.state.rows.items())
+    reasons = (
+        _divergence_of(world, node, unit) or _log_mismatch(world, row)
+        for unit, row in node.state.rows.items()
+    )
     return [reason for reason in reasons if reason]
 
 
@@ -128,7 +131,7 @@ def _needs_watchdog(node: Node) -> bool:
     )
 
 
-def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
+def _divergence_of(world: World, node: Node, unit: UnitName) -> str:
     row = node.state.rows[unit]
     running = [machine.name for machine in world.machines.values() if is_active(machine, unit)]
     if row.spec is None:
@@ -152,7 +155,7 @@ def _unrest_of(world: World, node: Node, unit: UnitName) -> str:
     return ""
 
 
-def _untold(world: World, row: Row) -> str:
+def _log_mismatch(world: World, row: Row) -> str:
     """Report where the log is wrong about a start lock or a per-node unit; other nodes rely on it."""
     if has_start_lock(row):
         return f"{row.unit} keeps its turn to start"

@@ -214,7 +214,7 @@ def _cancel(world: World, machine: Machine, fault: Fault) -> None:
 
 def _time_out(world: World, machine: Machine, fault: Fault) -> None:
     if (busy := _with_job(world, fault)) is not None:
-        world.grants.words.cut_short[fault.unit] = None
+        world.grants.desired_states.cut_short[fault.unit] = None
         busy.services.time_out(fault.unit)
 
 
@@ -265,7 +265,7 @@ def _forget(world: World, machine: Machine, fault: Fault) -> None:
     if specs.pop(fault.unit, None) is None:
         specs[fault.unit] = world.specs[fault.unit]
     elif machine.services.job_of(fault.unit) and (machine.agent is None or machine.agent.is_frozen):
-        world.grants.words.cut_short[fault.unit] = None
+        world.grants.desired_states.cut_short[fault.unit] = None
     machine.reload(specs)
 
 
@@ -276,7 +276,7 @@ def _confirm_off(world: World, machine: Machine, fault: Fault) -> None:
             world.synodctl(machine.name, ConfirmOff(node=other.name))
 
 
-def _speak_of_ticket(world: World, machine: Machine, fault: Fault) -> None:
+def _set_ticket(world: World, machine: Machine, fault: Fault) -> None:
     verb = tuple(TicketVerb)[fault.amount % len(TicketVerb)]
     world.synodctl(machine.name, TicketRequest(ticket=TICKET, verb=verb))
 
@@ -334,7 +334,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "drift": _drift,
     "forget": _forget,
     "confirm": _confirm_off,
-    "ticket": _speak_of_ticket,
+    "ticket": _set_ticket,
     "pause": _pause,
     "strategy": _choose_strategy,
 }

@@ -21,7 +21,7 @@ from synod.model.attributes import NAME, Condition, Operator, Preference
 from synod.model.commands import TicketVerb
 from synod.model.placement import Affinity, Share, Use
 from synod.model.spec import Reaction, UnitSpec
-from synod.sim.convergence import agree, calm, converge
+from synod.sim.convergence import agree, converge, repair_all
 from synod.sim.core.clock import Rng
 from synod.sim.core.schedules import choose, name_fuzz_run
 from synod.sim.core.violation import StuckError, ViolationError
@@ -174,10 +174,10 @@ _WEIGHTS: Final = {
     "pause": 4,
     "strategy": 3,
 }
-_BAG: Final = tuple(name for name, weight in _WEIGHTS.items() for _ in range(weight))
+_WEIGHTED_NAMES: Final = tuple(name for name, weight in _WEIGHTS.items() for _ in range(weight))
 
 
-_COMPANY: Final = (
+_RARE_DEPENDENCIES: Final = (
     "requisite", "part_of", "part_of", "upholds", "conflicts", "propagates_stop_to", "stop_propagated_from",
     "on_failure", "on_success", "reload_propagated_from",
 )  # fmt: skip
@@ -215,7 +215,7 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 uses=(Use(attribute="memory", amount=room.between(1, 3)),) if is_scarce else (),
                 **draw_affinities(rng.fork("liking", unit), [name for name in units if name != unit]),
                 **draw_placement(rng, names),
-                **draw_company(rng.fork("company", unit), earlier),
+                **draw_rare_dependency(rng.fork("company", unit), earlier),
                 is_managed=not rng.fork("manage", unit).chance(0.1),
                 fails_back=rng.fork("failback", unit).chance(0.3),
                 tickets=(TICKET,) if rng.fork("ticket", unit).chance(0.15) else (),
@@ -231,11 +231,11 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
     return with_rare_keys(rng, specs, names)
 
 
-def draw_company(rng: Rng, earlier: list[UnitName]) -> dict[str, Any]:
+def draw_rare_dependency(rng: Rng, earlier: list[UnitName]) -> dict[str, Any]:
     """Draw one of the rarer dependencies, on a unit that is also named otherwise; half of all have none."""
     found: dict[str, Any] = {"stops_when_unneeded": rng.chance(0.1)}
     if earlier and rng.chance(0.5):
-        found[rng.pick(_COMPANY)] = (rng.pick(earlier),)
+        found[rng.pick(_RARE_DEPENDENCIES)] = (rng.pick(earlier),)
     return found
 
 
@@ -243,8 +243,8 @@ def draw_affinities(rng: Rng, others: list[UnitName]) -> dict[str, Any]:
     """Draw whom a unit would rather be with, or apart from; most do not care."""
     if not rng.chance(0.2):
         return {}
-    request = Affinity(unit=rng.pick(others), score=rng.pick((1, 100, 5000)))
-    return {rng.pick(("prefer_with", "prefer_apart")): (request,)}
+    affinity = Affinity(unit=rng.pick(others), score=rng.pick((1, 100, 5000)))
+    return {rng.pick(("prefer_with", "prefer_apart")): (affinity,)}
 
 
 def draw_placement(rng: Rng, names: tuple[NodeName, ...]) -> dict[str, Any]:
@@ -272,7 +272,7 @@ def draw_behaviour(rng: Rng) -> Behaviour:
     )
 
 
-def draw_resistance(rng: Rng, behaviour: Behaviour) -> None:
+def draw_stop_failures(rng: Rng, behaviour: Behaviour) -> None:
     """Let some services outlast a stop: they run on, or leave a process behind; and some fail in it."""
     behaviour.stuck = rng.pick((*(0 for _ in range(20)), 1, 3))
     if rng.chance(0.05):
@@ -338,7 +338,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     for machine in world.machines.values():
         machine.behaviours.update({unit: draw_behaviour(rng) for unit in units})
         for unit in units:
-            draw_resistance(rng.fork("resistance", machine.name, unit), machine.behaviours[unit])
+            draw_stop_failures(rng.fork("resistance", machine.name, unit), machine.behaviours[unit])
             if unit not in upheld and rng.fork("brief", unit).chance(0.1):  # else it never ends
                 machine.behaviours[unit].is_brief, machine.behaviours[unit].linger_usec = True, 0
         machine.enabled = [unit for unit in units if rng.chance(0.3)]
@@ -354,7 +354,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     faults = [
         Fault(
             after_usec=rng.pick((1, 10, 50, 300, 1000, 3000)) * rng.between(200, 1500),
-            name=rng.pick(_BAG),
+            name=rng.pick(_WEIGHTED_NAMES),
             node=rng.pick(names),
             unit=rng.pick(units),
             other=rng.pick(names),
@@ -384,7 +384,7 @@ def play(fuzz_run: FuzzRun) -> World:
         for wait, fault in choose(fuzz_run.faults, fuzz_run.kept):
             world.run(wait)
             do(world, fault)
-        calm(world)
+        repair_all(world)
         converge(world, rest_usec=fuzz_run.rest_usec)
         agree(world)
     except (ViolationError, StuckError, AssertionError) as error:

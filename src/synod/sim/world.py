@@ -175,7 +175,7 @@ class World:
 
         machine = self[node]
         if verb in ("stop", "cancel"):
-            self.grants.words.stopped[UnitName(unit)] = None
+            self.grants.desired_states.stopped[UnitName(unit)] = None
         if machine.is_reexecuting:
             self._answer(call, 1, "the service manager does not answer")
         elif machine.is_on:
@@ -189,7 +189,7 @@ class World:
         call = self._call(node, request)
         agent = self[node].agent
         if isinstance(request, StopUnits):
-            self.grants.words.stopped[request.unit] = None
+            self.grants.desired_states.stopped[request.unit] = None
         if agent is None:
             self._answer(call, 7, "the agent does not answer")
         else:

@@ -17,15 +17,15 @@ async def test_a_timer_ends_by_itself_again_and_again() -> None:
 
 
 @pytest.mark.parametrize("is_nearly_over", [True, False])
-async def test_a_stir_ends_only_a_timer_that_is_nearly_over(
+async def test_a_wakeup_ends_only_a_timer_that_is_nearly_over(
     monkeypatch: pytest.MonkeyPatch, *, is_nearly_over: bool
 ) -> None:
     if is_nearly_over:
         monkeypatch.setattr(clock, "EARLY", 0)
     one = CoalescedTimer(3600)
-    one.stir()  # before the timer starts
+    one.note_wakeup()  # before the timer starts
     taken = asyncio.ensure_future(one.take())
     assert not (await asyncio.wait([taken], timeout=0.01))[0]
-    one.stir()
+    one.note_wakeup()
     assert bool((await asyncio.wait([taken], timeout=0.01))[0]) is is_nearly_over
     taken.cancel()

@@ -30,8 +30,8 @@ class Recorder:
             client.extend(Usec(5_000_000))
             client.answer(1, "no node may run it")
             client.answer(0, "said too late")
-        elif verb == "hush":
-            client.hush(0.01)
+        elif verb == "defer":
+            client.defer_status(0.01)
             client.extend(Usec(7))
             client.status("old")
             client.status("new")
@@ -125,4 +125,4 @@ async def test_the_socket_is_roots_alone_and_replaces_an_old_one(recorder: Recor
 async def test_only_who_waits_for_long_is_told_why(
     recorder: Recorder, tmp_path: Path, unit: str, told: str
 ) -> None:
-    assert await talk(tmp_path / "agent.sock", f"hush {unit}.service\n".encode()) == f"{told}exit 0 up\n"
+    assert await talk(tmp_path / "agent.sock", f"defer {unit}.service\n".encode()) == f"{told}exit 0 up\n"

@@ -26,7 +26,7 @@ def test_it_says_what_to_set() -> None:
 
 
 @pytest.mark.parametrize(("lease", "seconds"), [(5, 1.6), (6, 2), (None, 60)])
-def test_nothing_is_said_with_room_to_spare_or_without_a_watchdog(lease: int | None, seconds: float) -> None:
+def test_no_warning_for_a_quick_reload_or_without_a_watchdog(lease: int | None, seconds: float) -> None:
     assert told(lease, (0, True), (seconds, False)) == []
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from synod.agent.local.watchdog import BARRIER_SEC, SILENT_FEEDS, WatchdogFallback, WatchdogPinger
+from synod.agent.local.watchdog import BARRIER_SEC, PINGS_PER_QUERY, WatchdogFallback, WatchdogPinger
 from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.runtime.clock import now
 
@@ -29,12 +29,12 @@ class Manager:
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         self.socket.bind(str(self.path))
         self.watchdog = subprocess.Popen(("sleep", "60"))
-        self.fed: list[int] = []
+        self.pinged: list[int] = []
         self.spans: list[int] = []
         self.bus = asyncio.Event()
         self.bus.set()
         fallback = WatchdogFallback(reset=lambda: None)  # not the machine of the tests
-        self.feeder = WatchdogPinger(self, fallback, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
+        self.pinger = WatchdogPinger(self, fallback, self.path, ("/bin/cat", str(self.shown)))  # type: ignore[arg-type]
 
     async def main_pid(self, unit: str) -> int:
         await self.bus.wait()
@@ -45,22 +45,22 @@ class Manager:
             while True:  # the kernel closes a descriptor for which there is no room
                 text, (sender,), _, _ = self.socket.recvmsg(100, socket.CMSG_SPACE(_CREDENTIALS.size))
                 if text.startswith(b"WATCHDOG"):
-                    self.fed.append(_CREDENTIALS.unpack(sender[2])[0])
+                    self.pinged.append(_CREDENTIALS.unpack(sender[2])[0])
                     self.spans.append(int(text.split()[0].removeprefix(b"WATCHDOG_USEC=")))
 
-    async def feed(self, seconds: float = 3, *, busy_sec: float = 0) -> list[int]:
-        """Return the processes that were fed, while PID 1 read nothing at first."""
-        loop, self.fed = asyncio.get_running_loop(), []
-        self.feeder.feed(Usec(now() + int(seconds * USEC_PER_SEC)))
+    async def ping(self, seconds: float = 3, *, busy_sec: float = 0) -> list[int]:
+        """Return the processes that were pinged, while PID 1 read nothing at first."""
+        loop, self.pinged = asyncio.get_running_loop(), []
+        self.pinger.ping(Usec(now() + int(seconds * USEC_PER_SEC)))
         await asyncio.sleep(busy_sec)
         loop.add_reader(self.socket, self.read)
-        assert self.feeder._feeding is not None
-        await self.feeder._feeding
+        assert self.pinger._feeding is not None
+        await self.pinger._feeding
         loop.remove_reader(self.socket)
         self.read()
-        return self.fed
+        return self.pinged
 
-    def put_out(self) -> None:
+    def disarm(self) -> None:
         self.watchdog.kill()
         self.watchdog.wait()
 
@@ -69,36 +69,36 @@ class Manager:
 async def manager(tmp_path: Path) -> AsyncIterator[Manager]:
     manager = Manager(tmp_path)
     yield manager
-    manager.put_out()
+    manager.disarm()
     manager.socket.close()
 
 
 async def test_a_manager_that_stands_still_finds_no_old_feed_when_it_goes_on(manager: Manager) -> None:
-    assert await manager.feed() == [manager.watchdog.pid]
-    assert await manager.feed(0.05, busy_sec=0.1) == []
-    assert await manager.feed() == [manager.watchdog.pid]
+    assert await manager.ping() == [manager.watchdog.pid]
+    assert await manager.ping(0.05, busy_sec=0.1) == []
+    assert await manager.ping() == [manager.watchdog.pid]
 
 
 @pytest.mark.parametrize("busy_sec", [0.3, BARRIER_SEC + 0.1])
 async def test_a_late_feed_says_what_is_left_of_the_lease(manager: Manager, busy_sec: float) -> None:
-    assert await manager.feed(10, busy_sec=busy_sec) == [manager.watchdog.pid]
+    assert await manager.ping(10, busy_sec=busy_sec) == [manager.watchdog.pid]
     assert 0 < manager.spans[0] <= (10 - busy_sec) * USEC_PER_SEC
 
 
 async def test_renewals_that_wait_together_are_one_feed_for_the_last(manager: Manager) -> None:
-    manager.feeder.feed(Usec(now() + USEC_PER_SEC))
+    manager.pinger.ping(Usec(now() + USEC_PER_SEC))
     await asyncio.sleep(0.1)
-    assert await manager.feed(60) == [manager.watchdog.pid]
+    assert await manager.ping(60) == [manager.watchdog.pid]
     assert manager.spans[0] > USEC_PER_SEC
 
 
-async def test_a_manager_that_is_too_busy_for_questions_is_fed(
+async def test_a_manager_that_is_too_busy_for_queries_is_pinged(
     manager: Manager, caplog: pytest.LogCaptureFixture
 ) -> None:
-    assert await manager.feed() == [manager.watchdog.pid]
+    assert await manager.ping() == [manager.watchdog.pid]
     manager.bus.clear()
-    for _ in range(3 * SILENT_FEEDS):
-        assert await manager.feed() == [manager.watchdog.pid]
+    for _ in range(3 * PINGS_PER_QUERY):
+        assert await manager.ping() == [manager.watchdog.pid]
     assert caplog.text.count("The message bus does not answer") == 1
 
 
@@ -107,18 +107,18 @@ async def test_a_full_queue_costs_no_feed(manager: Manager) -> None:
         for _ in range(10_000):
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as other:
                 other.sendto(b"STATUS=waiting", str(manager.path))
-    assert await manager.feed(busy_sec=0.05) == [manager.watchdog.pid]
+    assert await manager.ping(busy_sec=0.05) == [manager.watchdog.pid]
 
 
 async def test_behind_a_frozen_bus_systemctl_names_the_process(manager: Manager) -> None:
     manager.bus.clear()
-    assert await manager.feed() == []
+    assert await manager.ping() == []
     manager.shown.write_text(f"{manager.watchdog.pid}\n")
-    assert await manager.feed() == [manager.watchdog.pid]
+    assert await manager.ping() == [manager.watchdog.pid]
 
 
-async def test_a_watchdog_that_was_lit_anew_is_fed(manager: Manager) -> None:
-    assert await manager.feed() == [manager.watchdog.pid]
-    manager.put_out()
+async def test_a_rearmed_watchdog_is_pinged(manager: Manager) -> None:
+    assert await manager.ping() == [manager.watchdog.pid]
+    manager.disarm()
     manager.watchdog = subprocess.Popen(("sleep", "60"))  # noqa: ASYNC220
-    assert await manager.feed() == [manager.watchdog.pid]
+    assert await manager.ping() == [manager.watchdog.pid]

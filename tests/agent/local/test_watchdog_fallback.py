@@ -26,16 +26,16 @@ async def test_a_watchdog_that_outlives_its_time_resets_the_machine(
     resets: list[str] = []
     fallback = WatchdogFallback(lambda: resets.append("reset"), SPAN_SEC)
     for _ in range(3):
-        fallback.fed(watchdog.pid, SPAN_SEC)
+        fallback.pinged(watchdog.pid, SPAN_SEC)
         await asyncio.sleep(SPAN_SEC * 1.5)
     assert not resets
     await asyncio.sleep(SPAN_SEC)
     assert resets == ["reset"]
 
 
-async def test_a_watchdog_that_was_put_out_resets_nothing(watchdog: subprocess.Popen[bytes]) -> None:
+async def test_a_disarmed_watchdog_resets_nothing(watchdog: subprocess.Popen[bytes]) -> None:
     resets: list[str] = []
-    WatchdogFallback(lambda: resets.append("reset"), SPAN_SEC).fed(watchdog.pid, 0)
+    WatchdogFallback(lambda: resets.append("reset"), SPAN_SEC).pinged(watchdog.pid, 0)
     watchdog.kill()
     watchdog.wait()
     await asyncio.sleep(SPAN_SEC * 1.5)
@@ -45,7 +45,7 @@ async def test_a_watchdog_that_was_put_out_resets_nothing(watchdog: subprocess.P
 async def test_a_new_watchdog_is_not_held_to_the_time_of_the_last(watchdog: subprocess.Popen[bytes]) -> None:
     resets: list[str] = []
     fallback = WatchdogFallback(lambda: resets.append("reset"), SPAN_SEC)
-    fallback.fed(watchdog.pid, 0)
+    fallback.pinged(watchdog.pid, 0)
     fallback.follow(os.getpid())
     await asyncio.sleep(SPAN_SEC * 1.5)
     assert not resets
@@ -54,7 +54,7 @@ async def test_a_new_watchdog_is_not_held_to_the_time_of_the_last(watchdog: subp
 async def test_a_process_that_nobody_reaps_resets_the_machine(watchdog: subprocess.Popen[bytes]) -> None:
     reset = asyncio.Event()
     fallback = WatchdogFallback(reset.set, SPAN_SEC)
-    fallback.fed(watchdog.pid, 0)
+    fallback.pinged(watchdog.pid, 0)
     watchdog.kill()
     fallback.follow(watchdog.pid)
     await asyncio.wait_for(reset.wait(), 5)

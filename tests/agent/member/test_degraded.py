@@ -58,7 +58,7 @@ def stand_by(files: GateFiles, *, watchdog: str) -> tuple[DegradedMode, Pid1]:
     return degraded_mode, pid1
 
 
-async def test_under_a_burning_watchdog_exclusive_units_stop_before_it_is_put_out(files: GateFiles) -> None:
+async def test_exclusive_units_stop_before_the_watchdog_is_disarmed(files: GateFiles) -> None:
     degraded_mode, pid1 = stand_by(files, watchdog="active")
     await degraded_mode.yield_lease()
     assert sorted(pid1.said[:-1]) == [(DB, False), (DB, False), (OLD, False), (OLD, False)]

@@ -128,7 +128,7 @@ async def test_who_falls_silent_is_suspected_by_all_and_refutes_when_it_is_back(
         await node.until(lambda node=node: node.thinks(C) is Status.ALIVE)  # type: ignore[misc]
 
 
-async def test_a_departure_is_no_silence(make: Make) -> None:
+async def test_a_departure_is_not_taken_for_a_failure(make: Make) -> None:
     a, b, c = make(A, B, C)
     await a.hears(PeerFacts(peer=C, facts=(("version", __version__),)))
     c.gossip_service.stop()
@@ -136,7 +136,7 @@ async def test_a_departure_is_no_silence(make: Make) -> None:
         await node.until(lambda node=node: node.thinks(C) is Status.LEFT)  # type: ignore[misc]
 
 
-async def test_a_node_whose_stream_is_lost_is_vouched_for_at_once(make: Make) -> None:
+async def test_a_node_whose_stream_is_lost_answers_a_probe_at_once(make: Make) -> None:
     a, *_ = make(A, B, C)
     await a.hears(PeerFacts(peer=B, facts=(("version", __version__),)))
     before = asyncio.get_running_loop().time()

@@ -37,7 +37,7 @@ def flip(path: Path, offset: int) -> None:
     path.write_bytes(data)
 
 
-def test_a_flipped_bit_is_one_line_with_its_place_and_the_cure(log: Path, synodctl: Synodctl) -> None:
+def test_a_flipped_bit_is_one_line_with_its_place_and_a_hint(log: Path, synodctl: Synodctl) -> None:
     frames = [fact["offset"] for fact in json.loads(synodctl("log", "dump", str(log), "--json=short").out)
               if "frame" in fact]
     flip(log, frames[1] + 30)

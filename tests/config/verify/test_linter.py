@@ -279,7 +279,7 @@ def test_the_end_of_an_instance_may_start_a_unit(tmp_path, key):
         ("PreferWith=b.service:5\nPreferApart=c.service:5", "Nodes=x", ""),
     ],
 )  # fmt: skip
-def test_requests_about_other_units_that_make_no_difference(tmp_path, keys, other, message):
+def test_affinities_that_have_no_effect(tmp_path, keys, other, message):
     units = {"b.service": annotated(other), "c.service": annotated()}
     put(tmp_path, **units, **{"a.service": annotated(f"Nodes=x\n{keys}")})
     expected = [("no-effect", message)] if message else []

@@ -87,7 +87,7 @@ async def test_a_device_that_cannot_tell_is_no_proof(agents, device):
     assert result == Failed(node=NODE1, reason=reason)
 
 
-async def test_without_verification_the_word_of_the_agent_counts(agents, device):
+async def test_without_verification_the_result_of_the_agent_counts(agents, device):
     agents.make("[ $action = off ]")
     result = await command(agents, device, "Verify=no").fence(NODE1)
     assert result == Confirmed(node=NODE1, reason=f"{WHO} says that 'node1' is off (Verify=no)")

@@ -105,7 +105,7 @@ def test_what_it_writes_is_valid(cib: Path, tmp_path: Path) -> None:
     assert [one["message"] for one in json.loads(found.output) if one["severity"] == "error"] == []
 
 
-def test_colocations_that_are_requests(cib: Path) -> None:
+def test_optional_colocations(cib: Path) -> None:
     """A group goes where its first member is; what depends on an attribute is not translated."""
     more = """<rsc_colocation id="c1" rsc="db" with-rsc="web" score="-50"/>
 <rsc_colocation id="c2" rsc="web" with-rsc="db" score="200"/>

@@ -26,7 +26,7 @@ class ViolationError(AssertionError):
     """A property does not hold; the text begins with its name."""
 
 
-class Judge:
+class SafetyChecker:
     """Watches all nodes of one world."""
 
     def __init__(self) -> None:

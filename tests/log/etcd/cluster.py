@@ -3,7 +3,7 @@
 
 from itertools import count
 
-from synod.agent.member.log_backend import PATIENT
+from synod.agent.member.log_backend import ETCD_LEASE
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.node import Node
@@ -74,16 +74,16 @@ class Service:
             durable=self.world.machines[options["name"]].disk.stored.durable,
         )
         log.committed = self.committed
-        return Node(**(options | {"ledger": log, "lease": PATIENT}))
+        return Node(**(options | {"log_core": log, "lease": ETCD_LEASE}))
 
     def serve(self, world: World) -> None:
         """Be there for the machines of a world."""
         self.world = world
         for machine in world.machines.values():
             machine.ask_service = lambda ask, machine=machine: self.ask(machine, ask)
-        self._look()
+        self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Let time pass in etcd, and end the watches of whoever does not reach it."""
         self.etcd.pass_time(self.world.clock.now)
         for number, (agent, ask, _) in list(self._watches.items()):
@@ -91,7 +91,7 @@ class Service:
                 del self._watches[number]
                 self._answer(agent, ask, Outcome.UNKNOWN, {})
         self._tell()
-        self.world.clock.after(100 * USEC_PER_MSEC, self._look)
+        self.world.clock.after(100 * USEC_PER_MSEC, self._poll)
 
     def is_reached(self, machine: Machine) -> bool:
         """Whether a machine gets an answer now."""

@@ -14,7 +14,7 @@ from synod.log.protocol.effects import Ask, Committed, Install, ProposalRejected
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Compact, Event, Propose, Tick
 from synod.log.runtime.etcd_gateway import Gateway
-from tests.log.etcd.checks import Judge
+from tests.log.etcd.checks import SafetyChecker
 from tests.log.etcd.servers import Servers
 from tests.log.etcd.world import Host, Rng
 
@@ -36,9 +36,9 @@ def tls(servers: Servers) -> ssl.SSLContext | None:
 class Member(Host):
     """A node that keeps its log in a real etcd."""
 
-    def __init__(self, name: str, servers: Servers, judge: Judge) -> None:
+    def __init__(self, name: str, servers: Servers, checker: SafetyChecker) -> None:
         super().__init__(NodeName(name))
-        self.judge = judge
+        self.checker = checker
         self.log = EtcdLog(name=self.name, prefix="/synod/test", entropy=Rng((name, now())), is_new=True)
         self.gateway = Gateway(servers.endpoints, tls(servers), self.feed)
         self.committed: dict[ReqId, None] = {}
@@ -52,7 +52,7 @@ class Member(Host):
         if len(self._events) > 1:
             return
         while self._events:
-            self.judge.hear(self.name, self._events[0], now())
+            self.checker.hear(self.name, self._events[0], now())
             effects = self.log.step(self._events[0], now())
             for effect in effects:
                 match effect:
@@ -61,14 +61,14 @@ class Member(Host):
                     case Committed():
                         self.apply(effect)
                         self.committed[effect.req] = None
-                        self.judge.state(effect.index, self.state)
+                        self.checker.state(effect.index, self.state)
                     case Install(index=index, state=state):
                         self.state, self.applied = state, index
                     case ProposalRejected(req=req):
                         asyncio.get_running_loop().call_later(0.1, self.repeat, req)
                     case _:
                         pass
-            self.judge.see(self.name, self.log, effects, now())
+            self.checker.see(self.name, self.log, effects, now())
             self._events.popleft()
         self._arm()
 

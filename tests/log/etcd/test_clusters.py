@@ -96,7 +96,7 @@ def test_an_election_of_etcds_costs_the_cluster_one_of_its_own_at_most(
     assert len(terms) <= 2
 
 
-def test_the_bound_holds_when_a_last_word_appears_after_etcds_election() -> None:
+def test_the_bound_holds_when_a_last_write_appears_after_etcds_election() -> None:
     world, service = serve("last word", is_web_on_leader=True)
     world.run(USEC_PER_SEC)  # so that the next word is a renewal, and no report of the start
     (home,) = world.active(WEB)

@@ -9,10 +9,10 @@ SEEDS = 100
 PER_TEST = 25
 
 
-def fault_rates(seed: int, troubles: int = 80) -> FuzzRun:
+def play_seed(seed: int, troubles: int = 80) -> FuzzRun:
     fuzz_run = FuzzRun(seed)
     try:
-        fuzz_run.rage(troubles)
+        fuzz_run.inject_faults(troubles)
         fuzz_run.calm()
     except AssertionError as error:
         error.add_note(f"seed={seed} time={fuzz_run.now}")
@@ -24,4 +24,4 @@ def fault_rates(seed: int, troubles: int = 80) -> FuzzRun:
 @pytest.mark.parametrize("first", range(0, SEEDS, PER_TEST))
 def test_no_fuzz_run_breaks_a_property_and_the_nodes_recover(first: int) -> None:
     for seed in range(first, first + PER_TEST):
-        fault_rates(seed)
+        play_seed(seed)

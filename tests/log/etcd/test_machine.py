@@ -184,7 +184,7 @@ def test_etcd_forgets_its_history_after_a_while(alone: Alone) -> None:
     assert alone.etcd.compacted > 100 * kept_from
 
 
-def test_a_missed_word_of_the_leader_makes_it_read_everything_anew(alone: Alone) -> None:
+def test_a_missed_write_of_the_leader_makes_it_read_everything_anew(alone: Alone) -> None:
     alone.etcd.ask(TXN, txn(put(KEYS.marks)))
     alone.etcd.ask(TXN, txn(put(KEYS.leader, b"?"), put(KEYS.marks)))
     alone.seen += 1

@@ -19,7 +19,7 @@ from synod.log.protocol.membership import Configuration
 from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 from synod.model.spec import UnitSpec
 from synod.sim.checks.base import CopiesChecker
-from synod.sim.convergence import attend, calm
+from synod.sim.convergence import bring_up_nodes, repair_all
 from synod.sim.machine.disk import Disk
 from synod.sim.machine.machine import Machine
 from synod.sim.world import World
@@ -27,7 +27,7 @@ from tests.log.etcd.cluster import Service
 
 KEYS = Keys("/synod/sim")
 UNITS = [UnitName(name) for name in ("db.service", "web.service")]
-LOOK_USEC = 500 * USEC_PER_MSEC
+POLL_USEC = 500 * USEC_PER_MSEC
 
 
 class Move(Service):
@@ -67,14 +67,14 @@ class Move(Service):
             self.committed += [Entry(index=Index(0), term=Term(0))] * (closed.index - len(self.committed))
             self.follow(machine)
         elif machine.is_on:
-            self.world.clock.after(LOOK_USEC, lambda: self.begin(machine, closed))
+            self.world.clock.after(POLL_USEC, lambda: self.begin(machine, closed))
 
     def look(self, machine: Machine) -> None:
         """Let a machine follow that has missed the end of the old log."""
         found = self.etcd.ask(TXN, txn(read(KEYS.anchor)))[1]["responses"][0]["response_range"]
         if self.is_reached(machine) and "kvs" in found:
             self.follow(machine)
-        self.world.clock.after(LOOK_USEC, lambda: self.look(machine))
+        self.world.clock.after(POLL_USEC, lambda: self.look(machine))
 
     def follow(self, machine: Machine) -> None:
         if machine.name not in self.moved:
@@ -147,9 +147,9 @@ def test_a_log_moves_through_any_fault(seed: int) -> None:
         world.run(move.rng.below(600) * USEC_PER_MSEC)
         fault(move)
     world.run(move.rng.pick((0, 15)) * USEC_PER_SEC)
-    calm(world)
+    repair_all(world)
     move.cut.clear()
-    attend(world)
+    bring_up_nodes(world)
     if not move.moved:  # the question was lost with the agent that it was put to
         world.run(10 * USEC_PER_SEC)
         world.synodctl("b", MoveLog(successor="etcd"))

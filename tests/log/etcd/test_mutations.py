@@ -11,18 +11,18 @@ import pytest
 
 from synod.base.ids import Index
 from synod.log.etcd import election, reader
-from synod.log.etcd.cache import Trail
+from synod.log.etcd.cache import ReplayBuffer
 from synod.log.etcd.election import Election
 from synod.log.etcd.read_index import ReadIndex
 from synod.log.etcd.reader import Reader
-from synod.log.etcd.responses import Answer
-from synod.log.etcd.state import Refusal
+from synod.log.etcd.responses import Response
+from synod.log.etcd.state import RequestFailure
 from synod.log.etcd.writer import Writer
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.log.protocol.effects import Committed
 from synod.log.protocol.entries import ReqId
 from tests.log.etcd.checks import ViolationError
-from tests.log.etcd.test_fuzz import fault_rates
+from tests.log.etcd.test_fuzz import play_seed
 
 pytestmark = pytest.mark.slow
 
@@ -62,7 +62,7 @@ def successor_counts_from_the_last_word(patch: pytest.MonkeyPatch) -> None:
 def leader_confirms_whoever_leads(patch: pytest.MonkeyPatch) -> None:
     learn = ReadIndex._learn
 
-    def careless(self: ReadIndex, answer: Answer, tokens: list[int], _: int | None) -> None:
+    def careless(self: ReadIndex, answer: Response, tokens: list[int], _: int | None) -> None:
         learn(self, answer, tokens, None)
 
     patch.setattr(ReadIndex, "_learn", careless)
@@ -72,7 +72,7 @@ def leader_confirms_whoever_leads(patch: pytest.MonkeyPatch) -> None:
 def read_does_not_wait_for_what_is_on_its_way(patch: pytest.MonkeyPatch) -> None:
     learn = ReadIndex._learn
 
-    def careless(self: ReadIndex, answer: Answer, tokens: list[int], created: int | None) -> None:
+    def careless(self: ReadIndex, answer: Response, tokens: list[int], created: int | None) -> None:
         learn(self, answer, tokens, created)
         self._known = dict.fromkeys(self._known, 0)
 
@@ -93,7 +93,7 @@ def snapshot_forgets_the_requests(patch: pytest.MonkeyPatch) -> None:
 def lost_answer_is_taken_for_a_refusal(patch: pytest.MonkeyPatch) -> None:
     give_up = Writer._give_up
 
-    def careless(self: Writer, reqs: list[ReqId], refusal: Refusal) -> None:
+    def careless(self: Writer, reqs: list[ReqId], refusal: RequestFailure) -> None:
         give_up(self, reqs, replace(refusal, is_definite=True))
 
     patch.setattr(Writer, "_give_up", careless)
@@ -101,21 +101,21 @@ def lost_answer_is_taken_for_a_refusal(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by("one order", "state machine safety", "order")
 def snapshot_is_said_to_cover_all_that_was_delivered(patch: pytest.MonkeyPatch) -> None:
-    go_to = Trail.go_to
+    go_to = ReplayBuffer.go_to
 
-    def careless(self: Trail, index: Index) -> bool:
+    def careless(self: ReplayBuffer, index: Index) -> bool:
         return (
             go_to(self, index)
             and go_to(self, self._ahead[-1][0].index if self._ahead else index) is not None
         )
 
-    patch.setattr(Trail, "go_to", careless)
+    patch.setattr(ReplayBuffer, "go_to", careless)
 
 
 @caught_by("order", "state machine safety")
 def host_is_told_again_what_its_disk_knew(patch: pytest.MonkeyPatch) -> None:
     def careless(self: Reader, entry: Committed) -> bool:
-        self._record.add(entry)
+        self._cache.add(entry)
         self._state.effects.append(entry)
         return True
 
@@ -125,7 +125,7 @@ def host_is_told_again_what_its_disk_knew(patch: pytest.MonkeyPatch) -> None:
 def hunt() -> ViolationError:
     for seed in SEEDS:
         try:
-            fault_rates(seed, troubles=TROUBLES)
+            play_seed(seed, troubles=TROUBLES)
         except ViolationError as violation:
             return violation
         except AssertionError as stalled:
@@ -135,7 +135,7 @@ def hunt() -> ViolationError:
 
 
 @pytest.mark.parametrize("name", _MUTATIONS)
-def test_the_judge_notices(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_checker_catches_the_mutation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     mutate, properties = _MUTATIONS[name]
     mutate(monkeypatch)
     violation = hunt()

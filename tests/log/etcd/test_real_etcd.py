@@ -9,7 +9,7 @@ from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import COMPACTION, TXN, compaction, read, txn
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import ReadIndexRequest, TransferLeadership
-from tests.log.etcd.checks import Judge
+from tests.log.etcd.checks import SafetyChecker
 from tests.log.etcd.members import Member, until
 from tests.log.etcd.servers import Servers, running
 
@@ -19,8 +19,8 @@ KEYS = Keys("/synod/test")
 @contextlib.asynccontextmanager
 async def members(servers: Servers, names: str = "abc") -> AsyncIterator[list[Member]]:
     """Have nodes that know a leader for the time of a block; at its end all have come to the same state."""
-    judge = Judge()
-    found = [Member(f"node-{name}", servers, judge) for name in names]
+    checker = SafetyChecker()
+    found = [Member(f"node-{name}", servers, checker) for name in names]
     try:
         for member in found:
             member.compact()
@@ -75,11 +75,11 @@ async def test_a_late_node_begins_with_the_snapshot_whoever_forgot_the_history(e
         ]
         assert int(kept) < 80
         assert "error" not in etcd.ask(COMPACTION, compaction(nodes[0].log._reader.revision))
-        late = Member("node-late", etcd, nodes[0].judge)
+        late = Member("node-late", etcd, nodes[0].checker)
         late.compact()
         await until(lambda: late.applied == nodes[0].applied, "the late node has caught up")
         assert late.state == nodes[0].state
-        assert late.judge.installs == 1
+        assert late.checker.installs == 1
         await late.stop()
 
 
@@ -100,9 +100,9 @@ async def test_who_leads_may_hand_over_or_vanish(etcd: Servers) -> None:
         await successor.stop()
         await until(lambda: nodes[0].log.leader not in (None, successor.name), "somebody else leads")
         assert nodes[0].log.term > term
-        successor.judge.forget(successor.name)
+        successor.checker.forget(successor.name)
         nodes[0].feed(ReadIndexRequest(token=1))
-        await until(lambda: nodes[0].judge.reads, "a read")
+        await until(lambda: nodes[0].checker.reads, "a read")
 
 
 async def test_all_of_etcd_may_be_away_for_a_while(tmp_path: Path) -> None:

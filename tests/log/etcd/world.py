@@ -25,7 +25,7 @@ from synod.log.protocol.events import (
 )
 from synod.sim.core import clock
 from synod.sim.machine.disk import Disk
-from tests.log.etcd.checks import Judge
+from tests.log.etcd.checks import SafetyChecker
 from tests.log.etcd.model import Etcd, Json
 
 MSEC = 1000
@@ -69,14 +69,14 @@ class Host:
 
 
 class FuzzRun:
-    """All hosts, etcd and the judge."""
+    """All hosts, etcd and the checker."""
 
     def __init__(self, seed: int, nodes: int | None = None) -> None:
         self.seed = seed
         self.rng = random.Random(f"etcd {seed}")
         self.now = Usec(1_000_000)
         self.etcd = Etcd()
-        self.judge = Judge()
+        self.checker = SafetyChecker()
         count = nodes if nodes is not None else self.rng.choice([1, 2, 3, 3, 4])
         self.hosts = {NodeName(f"n{number}"): Host(NodeName(f"n{number}")) for number in range(1, count + 1)}
         for host in self.hosts.values():
@@ -124,7 +124,7 @@ class FuzzRun:
             is_new=True,
             durable=host.disk.stored.durable,
         )
-        self.judge.forget(host.name)
+        self.checker.forget(host.name)
         self.step(host, Tick())
 
     def crash(self, host: Host) -> None:
@@ -148,11 +148,11 @@ class FuzzRun:
             self.after(host.paused_until - self.now, lambda: self.wake(host))
 
     def digest(self, host: Host, event: Event) -> None:
-        self.judge.hear(host.name, event, self.now)
+        self.checker.hear(host.name, event, self.now)
         effects = host.log.step(event, self.now)
         for effect in effects:
             self.perform(host, effect)
-        self.judge.see(host.name, host.log, effects, self.now)
+        self.checker.see(host.name, host.log, effects, self.now)
         self.arm(host)
 
     def arm(self, host: Host) -> None:
@@ -177,10 +177,10 @@ class FuzzRun:
                 host.apply(effect)
                 if effect.req.client == host.name:
                     self.acknowledged.add(effect.req)
-                self.judge.state(effect.index, host.state)
+                self.checker.state(effect.index, host.state)
             case Install(index=index, state=state):
                 host.state, host.applied = state, index
-                self.judge.state(index, state)
+                self.checker.state(index, state)
             case Persist():
                 self.write(host, effect)
             case ProposalRejected(req=req, definite=False):
@@ -351,7 +351,7 @@ class FuzzRun:
         """Let a watch fall silent without a word."""
         self.requests.pop(host.name, None)
 
-    def rage(self, troubles: int, pause: int = 400 * MSEC) -> None:
+    def inject_faults(self, troubles: int, pause: int = 400 * MSEC) -> None:
         """Start everyone, then let things happen."""
         for host in self.hosts.values():
             self.boot(host)

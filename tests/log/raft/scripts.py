@@ -114,12 +114,12 @@ class Stage(World):
         for name in names:
             self.hosts[NodeName(name)] = Host(NodeName(name), [NodeName(name) for name in names])
             self.hosts[NodeName(name)].tail_bytes = 0  # so that a snapshot is needed soon
-        self.judge._suspects.update(self.hosts)
+        self.checker._suspects.update(self.hosts)
         for host in self.hosts.values():
             self.boot(host)
 
     def do_joiner(self, name: str) -> None:
-        self.hosts[NodeName(name)] = self.judge._suspects[NodeName(name)] = host = Host(NodeName(name), [])
+        self.hosts[NodeName(name)] = self.checker._suspects[NodeName(name)] = host = Host(NodeName(name), [])
         self.boot(host)
 
     def do_tick(self, name: str) -> None:
@@ -272,7 +272,7 @@ class Stage(World):
         self._host(name).wipe()
 
     def do_rejoin(self, name: str) -> None:
-        self._host(name).rejoin(Index(len(self.judge.committed)))
+        self._host(name).rejoin(Index(len(self.checker.committed)))
 
     def do_state(self) -> None:
         for host in self.hosts.values():

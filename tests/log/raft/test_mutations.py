@@ -7,7 +7,7 @@ import pytest
 
 from synod.sim.core.violation import ViolationError
 from synod.sim.log.fuzz import make_fuzz_run
-from synod.sim.log.fuzz import play as fault_rates
+from synod.sim.log.fuzz import play as play_fuzz_run
 from tests.log.raft import host_mutations, snapshot_mutations
 from tests.log.raft.core_mutations import MUTATIONS
 from tests.log.raft.test_machine import SCRIPTS, play
@@ -30,7 +30,7 @@ def hunt() -> str:
             pass  # the mutation led the script astray
     for seed in SEEDS:
         try:
-            fault_rates(make_fuzz_run(seed))
+            play_fuzz_run(make_fuzz_run(seed))
         except ViolationError as violation:
             return str(violation)
         except AssertionError:
@@ -47,7 +47,7 @@ def finding(name: str) -> str:
 
 
 @pytest.mark.parametrize("name", sorted(MUTATIONS))
-def test_the_judge_notices(name: str) -> None:
+def test_the_checker_catches_the_mutation(name: str) -> None:
     assert finding(name) in MUTATIONS[name][1]
 
 

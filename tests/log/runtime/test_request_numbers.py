@@ -1,17 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 from synod.log.protocol.dedup import WINDOW
-from synod.log.runtime.driver import Numbers
+from synod.log.runtime.driver import RequestNumbers
 
 
 def test_what_was_refused_is_used_again() -> None:
-    numbers = Numbers()
+    numbers = RequestNumbers()
     assert [numbers.take() for _ in range(3)] == [1, 2, 3]
     numbers.give_back(2)
     assert [numbers.take() for _ in range(2)] == [2, 4]
 
 
 def test_an_old_number_is_forgotten() -> None:
-    numbers = Numbers()
+    numbers = RequestNumbers()
     for _ in range(WINDOW):
         numbers.take()
     assert not numbers.is_forgotten(1)

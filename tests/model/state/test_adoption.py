@@ -149,7 +149,7 @@ def test_a_lease_that_is_over_proves_nothing_of_what_was_told_since(log: Log) ->
     assert list(log.state.rows[DB].found) == [B]
 
 
-def test_an_operator_s_word_is_void_once_the_node_was_heard(log: Log) -> None:
+def test_an_operator_s_confirmation_is_void_once_the_node_was_heard(log: Log) -> None:
     def word(since: int) -> str:
         row = log.state.nodes[B]
         command = Fenced(node=B, boot=row.boot, proof=Proof.OPERATOR, by=A, since=since)
@@ -189,7 +189,7 @@ def test_what_is_not_down_is_found_when_the_number_is_limited(
     assert list(log.state.rows[APP].found) == expected
 
 
-def test_a_deed_counts_for_its_word_and_its_boot_only(log: Log) -> None:
+def test_a_oneshot_result_counts_for_its_request_and_its_boot_only(log: Log) -> None:
     for node in (A, B):
         log.report(node, UnitSpec(unit=DB, instances=None))
     row = log.state.rows[DB]

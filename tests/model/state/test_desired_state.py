@@ -84,14 +84,14 @@ def test_a_stop_reaches_the_unit_alone(log: Log) -> None:
     assert log.state.rows[WEB].desired is Desired.STARTED
 
 
-def test_nobody_can_request_for_what_no_node_has(log: Log) -> None:
+def test_a_unit_that_no_node_has_cannot_be_requested(log: Log) -> None:
     assert "no node of the cluster has an annotated unit 'app.service'" in log.start(APP).refusal
     log.add(ReportSpecs(node=A, reports=(SpecReport(unit=DB, spec=None),)))
     log.add(ReportSpecs(node=B, reports=(SpecReport(unit=DB, spec=None),)))
     assert "daemon-reload" in log.state.absence(DB)
 
 
-def test_nobody_can_request_for_what_the_nodes_disagree_about_from_the_start() -> None:
+def test_a_unit_that_the_nodes_disagree_about_from_the_start_cannot_be_requested() -> None:
     log = Log()
     log.add(found())
     log.add(SetNode(node=A, state=NodeState.LEFT, boot="a1"))
@@ -100,7 +100,7 @@ def test_nobody_can_request_for_what_the_nodes_disagree_about_from_the_start() -
     assert "synodctl adopt db.service --from NODE" in log.start(DB).refusal
 
 
-def test_boot_establishes_a_request_only_where_there_is_none(log: Log) -> None:
+def test_boot_sets_the_desired_state_only_where_there_is_none(log: Log) -> None:
     assert not log.start(DB, only_if_absent=True).refusal
     log.stop(DB)
     assert "already to be stopped" in log.start(DB, only_if_absent=True).refusal

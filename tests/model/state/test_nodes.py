@@ -77,7 +77,7 @@ def test_the_same_incarnation_keeps_its_grants(log: Log) -> None:
     assert log.state.rows[DB].grant_on(B) is not None
 
 
-def test_a_drain_is_an_administrator_s_word_about_a_node(log: Log) -> None:
+def test_a_drain_is_an_administrator_s_request_about_a_node(log: Log) -> None:
     assert log.add(DrainNode(node=B, is_drained=True)) == Change(nodes=(B,))
     assert not log.state.nodes[B].may_be_granted
     log.add(DrainNode(node=B, is_drained=False))

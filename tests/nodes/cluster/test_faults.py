@@ -437,7 +437,7 @@ def test_a_start_counts_after_a_stop_that_its_node_has_missed(cluster: Cluster) 
 
 
 @ONE_RELEASE
-def test_a_stop_without_quorum_gives_way_to_a_later_word(cluster: Cluster) -> None:
+def test_a_stop_without_quorum_gives_way_to_a_later_request(cluster: Cluster) -> None:
     with cluster.units({"solo.service": SOLO}):
         cluster.ok("node1", "systemctl", "start", "solo.service")
         isolate(cluster, "node1")

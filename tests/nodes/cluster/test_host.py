@@ -109,7 +109,7 @@ def test_a_frozen_message_bus_costs_nobody_his_units(frozen: Cluster) -> None:
 
 
 def test_behind_a_frozen_message_bus_a_lost_lease_still_resets_the_node(frozen: Cluster) -> None:
-    time.sleep(2)  # it is fed without the bus by now
+    time.sleep(2)  # it is pinged without the bus by now
     for other in ("node1", "node3"):
         frozen.lab.cut("node2", other)
     frozen.wait(lambda: not frozen.lab.is_on("node2"), "the fuse blows", timeout=LEASE_SEC + 1)
@@ -153,7 +153,7 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
     patient.ok("node2", "systemctl", "daemon-reload")
     advice = "One that takes about 15s resets this node"
     patient.wait(lambda: advice in patient.journal("node2", "-u", "synod.service"), "the agent warns")
-    time.sleep(2)  # it is fed again
+    time.sleep(2)  # it is pinged again
     assert (patient.invocation("node2", "web.service"), patient.states()["node2"]) == (web, "online")
     began = time.monotonic()
     patient.kill_agent("node2", "-STOP")

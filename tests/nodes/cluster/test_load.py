@@ -32,7 +32,7 @@ def own_cluster() -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_new_agent_feeds_the_watchdog_before_it_has_read_its_annotations(cluster: Cluster) -> None:
+def test_a_new_agent_pings_the_watchdog_before_it_has_read_its_annotations(cluster: Cluster) -> None:
     cluster.place({"kept.service": UNIT.format(node="node2")})
     cluster.ok("node2", "systemctl", "start", "kept.service")
     before = cluster.invocation("node2", "kept.service")

@@ -99,7 +99,7 @@ def _waits_for(cluster: Cluster, node: str, other: str) -> bool:
     return any(f"'{other}' has to be back first" in text for text in warnings)
 
 
-def test_a_device_that_fails_needs_a_word(tied: Cluster) -> None:
+def test_a_device_that_fails_needs_a_confirmation(tied: Cluster) -> None:
     home, other = seats(tied)
     before = newest(tied, "web").run
     fence.set_fault(tied.lab.name, fence.Fault.FAIL)

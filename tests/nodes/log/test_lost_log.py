@@ -111,7 +111,7 @@ def test_a_lost_log_is_never_replaced_by_an_empty_one(seated: Cluster) -> None:
     seated.wait(lambda: seated.active("seat.service") == ["node3"], "the unit is back")
 
 
-def test_a_flipped_bit_under_a_burning_watchdog(seated: Cluster) -> None:
+def test_a_flipped_bit_while_the_watchdog_is_armed(seated: Cluster) -> None:
     """Nobody renews the lease any more: the unit has to stop before the machine is reset."""
     seated.wait(lambda: seated.active("synod-fuse.service") == ["node3"], "the fuse burns")
     cursor, boot = seated.cursor("node3"), booted_at(seated)

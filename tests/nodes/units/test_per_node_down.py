@@ -58,7 +58,7 @@ def test_who_waits_for_the_stop_finds_the_instance_down(cluster: Cluster) -> Non
         assert cluster.property("node2", "each.service", "ActiveState") == "inactive"
 
 
-def test_a_command_that_runs_everywhere_is_not_waited_for_when_it_has_ended(cluster: Cluster) -> None:
+def test_a_per_node_command_is_not_waited_for_when_it_has_ended(cluster: Cluster) -> None:
     files, _ = pair("", "Wants=each.service\nAfter=each.service\n", is_alone=False)
     with cluster.units(files | {"each.service": f"{EACH}[Service]\nType=oneshot\nExecStart=/bin/sleep 2\n"}):
         cluster.ok("node1", "systemctl", "start", "other.service", timeout=20)

@@ -35,7 +35,7 @@ def sized(cluster: Cluster) -> Iterator[Cluster]:
 
 @pytest.mark.smoke
 @ONE_RELEASE
-def test_room_zones_and_company(sized: Cluster) -> None:
+def test_capacity_zones_and_affinity(sized: Cluster) -> None:
     with sized.units(UNITS):
         sized.ok("node3", "systemctl", "start", "one.service", "two.service")
         assert sized.active("one.service") + sized.active("two.service") == ["node1", "node2"]

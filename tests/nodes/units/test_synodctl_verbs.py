@@ -186,7 +186,7 @@ def test_what_was_started_by_hand_after_its_provider_s_stop_can_be_stopped(clust
         assert cluster.show("user.service", "node2")["desired"] == "stopped"
 
 
-def test_what_runs_everywhere_is_not_forgotten_with_an_agent(cluster: Cluster) -> None:
+def test_a_per_node_unit_is_not_forgotten_with_an_agent(cluster: Cluster) -> None:
     """Not that it went down with its provider, nor which words were carried out and which were not."""
     user = f"[X-Synod]\nInstances=all\nRequires=one.service\nAfter=one.service\n{SERVICE}"
     with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
@@ -267,7 +267,7 @@ def test_a_move_does_not_wait_for_a_wanted_provider_that_stays_down(cluster: Clu
         assert cluster.active("base.service") == []
 
 
-def test_what_runs_everywhere_lights_no_watchdog_under_a_new_agent(cluster: Cluster) -> None:
+def test_a_per_node_unit_arms_no_watchdog_under_a_new_agent(cluster: Cluster) -> None:
     """With one, a loss of the quorum would reset the node."""
     with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
         cluster.ok("node2", "systemctl", "start", "base.service", "one.service")

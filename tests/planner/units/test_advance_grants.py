@@ -69,7 +69,7 @@ def test_room_is_made_by_the_leader() -> None:
     assert not start_with_grants(state, U, A).grants
 
 
-def test_a_unit_that_the_log_does_not_know_is_requested_for_all_the_same() -> None:
+def test_a_unit_that_the_log_does_not_know_is_requested_all_the_same() -> None:
     assert start_with_grants(at_rest(), U, A) == SetDesired(unit=U, desired=Desired.STARTED, node=A)
 
 

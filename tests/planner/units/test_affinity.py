@@ -81,7 +81,7 @@ def test_two_units_are_placed_as_by_pacemaker(
 
 
 @given(clusters())
-def test_a_request_about_another_unit_keeps_nobody_from_running(state: ClusterState) -> None:
+def test_an_affinity_keeps_no_unit_from_running(state: ClusterState) -> None:
     placed = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
     for row in state.rows.values():
         before = Placer(state, dict(placed)).open_nodes(row, placed)

@@ -179,12 +179,16 @@ def sized(**sizes: int) -> dict[str, tuple[Use, ...]]:
     return {name: (Use(attribute="memory", amount=size),) for name, size in sizes.items()}
 
 
-@pytest.mark.parametrize(("priority", "foes"), [(0, ()), (1, (W,))])
-def test_nobody_leaves_a_node_that_is_none_without_him(priority: int, foes: tuple[UnitName, ...]) -> None:
+@pytest.mark.parametrize(("priority", "separated_units"), [(0, ()), (1, (W,))])
+def test_nobody_leaves_a_node_that_is_none_without_him(
+    priority: int, separated_units: tuple[UnitName, ...]
+) -> None:
     """U goes where V is up, and V runs everywhere, but not without W: sent away, W would come back."""
     uses = sized(u=2, w=1)
     state = make(
-        UnitSpec(unit=U, colocate_with=(V,), uses=uses["u"], priority=priority, separate_from=foes),
+        UnitSpec(
+            unit=U, colocate_with=(V,), uses=uses["u"], priority=priority, separate_from=separated_units
+        ),
         UnitSpec(unit=V, instances=None, requires=(W,)),
         UnitSpec(unit=W, uses=uses["w"]),
         nodes=(A, B),

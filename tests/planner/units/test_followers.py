@@ -99,5 +99,5 @@ def test_why_it_is_not_where_the_other_one_is_down() -> None:
     state.applied, state.rows[U].observed = 7, {A: "active", B: "failed", C: "failed"}
     answer = counterfactual(DryRun(encode_state(state)), V, B)
     assert answer.found is not None
-    verbs = [remedy.verb for remedy in answer.found.remedies]
+    verbs = [suggestion.verb for suggestion in answer.found.suggestions]
     assert verbs == ["synodctl start u.service", "synodctl move v.service b"]

@@ -63,7 +63,7 @@ def test_a_node_that_has_left_is_not_listed() -> None:
     assert list(table(found, "db")) == [A, B]
 
 
-def test_followers_add_their_requests() -> None:
+def test_followers_add_their_preferences() -> None:
     found = stage(address="Prefer=a:1", web="ColocateWith=address.service;Prefer=b:5;AvoidNodes=c")
     assert table(found, "address") == {A: 1, B: 5, C: -INFINITY}
     assert texts(found, "address", C) == ["web.service goes with it: AvoidNodes= names it"]

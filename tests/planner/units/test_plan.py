@@ -46,7 +46,7 @@ def test_instances_go_to_different_nodes() -> None:
     assert orders(plan(state, [U])) == [(U, 0, A), (U, 1, B), (U, 2, C)]
 
 
-def test_a_unit_that_runs_everywhere_needs_no_grant() -> None:
+def test_a_per_node_unit_needs_no_grant() -> None:
     assert plan(make(UnitSpec(unit=U, instances=None)), UNITS) is None
 
 

@@ -14,10 +14,10 @@ from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import obstacles
 from synod.planner.whatif import counterfactual as subject
-from synod.planner.whatif.blockers import everywhere, on_node, whereabouts
+from synod.planner.whatif.blockers import current_placement, everywhere, on_node
 from synod.planner.whatif.counterfactual import Answer, attempt, counterfactual, find_stuck
 from synod.planner.whatif.dry_run import DryRun
-from synod.planner.whatif.remedies import Remedy
+from synod.planner.whatif.suggestions import Suggestion
 from tests.planner.clusters import clusters, spec_of
 from tests.planner.scripts import Stage, annotate
 
@@ -47,7 +47,7 @@ def ask(made: Stage, unit: UnitName, node: str | None = None) -> tuple[str, list
     found = answer.found
     if found is None:
         return None
-    return found.node, [one.otherwise for one in found.remedies], [one.verb for one in found.remedies]
+    return found.node, [one.otherwise for one in found.suggestions], [one.verb for one in found.suggestions]
 
 
 def test_a_unit_that_runs_may_be_moved() -> None:
@@ -165,14 +165,14 @@ def company(state: ClusterState, unit: UnitName) -> list[UnitName]:
     return found
 
 
-def in_force(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> list[Remedy]:
+def in_force(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> list[Suggestion]:
     """All that could be otherwise, of what keeps a unit off some nodes."""
     ways = [*everywhere(state, unit), *(way for site in sites for way in on_node(state, unit, site))]
-    return list(dict.fromkeys(remedy for way in ways for remedy in way))
+    return list(dict.fromkeys(suggestion for way in ways for suggestion in way))
 
 
-def cost(remedies: Sequence[Remedy]) -> tuple[int, int]:
-    return len(remedies), sum(remedy.effort for remedy in remedies)
+def cost(suggestions: Sequence[Suggestion]) -> tuple[int, int]:
+    return len(suggestions), sum(suggestion.effort for suggestion in suggestions)
 
 
 @settings(max_examples=150, deadline=None)
@@ -193,13 +193,13 @@ def test_nothing_smaller_or_cheaper_does_it(state: ClusterState, data: st.DataOb
         answer = counterfactual(dry_run, unit, site)
     found = answer.found
     assert answer.is_proved
-    for size in range((len(found.remedies) if found is not None else len(constraints)) + 1):
+    for size in range((len(found.suggestions) if found is not None else len(constraints)) + 1):
         for chosen in combinations(constraints, size):
-            if found is None or cost(chosen) < cost(found.remedies):
+            if found is None or cost(chosen) < cost(found.suggestions):
                 after = attempt(dry_run, chosen)
                 assert after is None or find_stuck(after, unit, sites) is not None, chosen
     if found is not None:
-        after = attempt(dry_run, found.remedies)
+        after = attempt(dry_run, found.suggestions)
         assert after is not None
         assert found.node in sites
         assert after.rows[unit].grant_on(found.node) is not None
@@ -207,9 +207,9 @@ def test_nothing_smaller_or_cheaper_does_it(state: ClusterState, data: st.DataOb
 
 @settings(max_examples=300)
 @given(clusters())
-def test_hindrances_are_the_obstacles_that_the_planner_sees(state: ClusterState) -> None:
+def test_blockers_are_the_obstacles_that_the_planner_sees(state: ClusterState) -> None:
     for unit, row in state.rows.items():
-        placed = whereabouts(state, unit)
+        placed = current_placement(state, unit)
         for name, node in state.nodes.items():
             if row.grant_on(name) is None and node.state is not NodeState.LEFT:
                 firm = [one for one in obstacles(state, row, node, placed) if one.yielding is None]

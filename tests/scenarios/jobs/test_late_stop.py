@@ -165,7 +165,7 @@ def test_a_hold_that_began_to_stop_for_a_replaced_job(has_given_way: bool, desir
     agent = world["c"].agent
     assert agent is not None
     request = HoldRequest(unit=u("web"), job="stop", since=Usec(agent.node.view.now - MSEC))
-    world.grants.words.stopped[u("web")] = None  # the checker has seen no command
+    world.grants.desired_states.stopped[u("web")] = None  # the checker has seen no command
     agent.node.view.jobs.stop(u("web"))
     if has_given_way:
         agent.step(JobDropped(unit=u("web"), is_late=False))

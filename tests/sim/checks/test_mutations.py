@@ -9,7 +9,7 @@ from synod.base.usec import Usec
 from synod.engine.protocol.requests import StartUnits, StopUnits
 from synod.model.commands import Desired
 from synod.model.state import ClusterState
-from synod.sim.convergence import unrest
+from synod.sim.convergence import divergence
 from synod.sim.core.violation import StuckError, ViolationError
 from tests.scenarios.helpers import MSEC, SEC, Order, behave, cluster, on, systemctl, u, where
 from tests.sim.checks.mutations import (
@@ -216,4 +216,4 @@ def test_only_a_provider_that_came_after_the_request_need_not_start(
         machine.reload({db.unit: db, web.unit: web})
     world.run(5 * SEC)
     assert where(world, "db") + where(world, "web") == ""
-    assert bool(unrest(world)) != is_late
+    assert bool(divergence(world)) != is_late

@@ -61,7 +61,7 @@ def test_agrees_with_the_twin_that_tries_every_order(history: list[Operation]) -
 
 
 @given(histories(9), histories(9, "y"))
-def test_keys_are_judged_each_for_itself(one: list[Operation], other: list[Operation]) -> None:
+def test_keys_are_checked_separately(one: list[Operation], other: list[Operation]) -> None:
     is_fine = check(one, specify, None) is None and check(other, specify, None) is None
     assert (check(one + other, specify, None) is None) is is_fine
 

@@ -33,7 +33,7 @@ def numbers_in(error: pytest.ExceptionInfo[AssertionError], module: str) -> tupl
     return parse_numbers(found[1])
 
 
-def test_a_fuzz_run_over_a_broken_log_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fuzz_run_over_a_broken_log_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(EffectiveRequests, "take", lambda self, req: False)
     with pytest.raises(AssertionError) as whole:
         log.play(log.make_fuzz_run(1))
@@ -47,7 +47,7 @@ def test_a_fuzz_run_over_a_broken_log_is_cut_short(monkeypatch: pytest.MonkeyPat
     assert str(again.value).partition(":")[0] == str(whole.value).partition(":")[0]
 
 
-def test_a_fuzz_run_over_broken_machines_is_cut_short(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_fuzz_run_over_broken_machines_is_shrunk(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StopRequests, "_is_user_request", lambda self, unit, **_: True)
     monkeypatch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
     seed = next(seed for seed in range(40) if fails(seed))

@@ -31,7 +31,7 @@ def test_one_seed_is_one_run_whatever_the_hash_seed() -> None:
     assert world.trace != play(make_fuzz_run(4)).trace
 
 
-def test_some_deeds_alone_happen_when_they_did() -> None:
+def test_selected_faults_happen_at_their_original_times() -> None:
     faults = make_fuzz_run(3).faults
     world = play(make_fuzz_run(3, [7, 8, 20]))
     assert world.now > sum(fault.after_usec for fault in faults[:21])

@@ -131,7 +131,7 @@ class Handlers:
         else:
             request = await self._waiter_request(verb, UnitName(unit))
             if isinstance(request, requests.GateRequest | requests.AwaitRequest):
-                client.hush()
+                client.defer_status()
             if isinstance(request, requests.GateRequest):
                 self._precedence.heard(request.unit, client)
             member.feed(RequestReceived(client=client.number, request=request))

@@ -31,7 +31,7 @@ class ActivationFilter:
         self._journal = journal
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def turn_away(self, effect: TurnAway) -> None:
+    def reject(self, effect: TurnAway) -> None:
         """Set it going."""
         task = asyncio.get_running_loop().create_task(self._turn_away(effect))
         self._tasks.add(task)

@@ -54,7 +54,7 @@ class CoalescedTimer:
         finally:
             timer.cancel()
 
-    def stir(self) -> None:
+    def note_wakeup(self) -> None:
         """Note that the agent is awake."""
         if self._loop.time() >= self._may_end_at:
             self._over.set()

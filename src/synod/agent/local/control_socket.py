@@ -31,7 +31,7 @@ CLIENTS_MAX: Final = 4096
 """Open connections: every gate and hold of a node with a thousand units, with room to spare."""
 BACKLOG: Final = 1024
 """Connections that the kernel queues before they are accepted."""
-HUSH_SEC: Final = 1.0
+DEFER_STATUS_SEC: Final = 1.0
 """How long a gate or an await is told nothing but its answer. It passes every word on to PID 1, which tells
 all its listeners, and most starts are over sooner.
 """
@@ -48,14 +48,14 @@ class Client:
         self.is_answered = False
         self._writer = writer
         self._kept: dict[str, str] | None = None
-        """During a hush: the last line of each kind."""
+        """While status is deferred: the last line of each kind."""
 
     @property
     def is_waiting(self) -> bool:
         """Whether it has neither been answered nor hung up."""
         return not self.is_answered and not self._writer.is_closing()
 
-    def hush(self, seconds: float = HUSH_SEC) -> None:
+    def defer_status(self, seconds: float = DEFER_STATUS_SEC) -> None:
         """Keep back for a while what a waiter is told before its answer."""
         self._kept = {}
         asyncio.get_running_loop().call_later(seconds, self._speak)

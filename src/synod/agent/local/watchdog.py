@@ -49,7 +49,7 @@ BARRIER_SEC: Final = 1.0
 """After this long PID 1 is asked anew whether it reads."""
 RETRY_SEC: Final = 0.01
 """Between two attempts while the queue of PID 1's socket is full."""
-SILENT_FEEDS: Final = 10
+PINGS_PER_QUERY: Final = 10
 """Pings, two a second, between two queries on the bus; an unanswered query is reported."""
 SILENCE: Final = "units run on, and what the cluster starts or stops on this node waits for it."
 
@@ -83,7 +83,7 @@ class WatchdogFallback:
         ends.register(self._process, select.POLLIN)
         return 0 if ends.poll(0) else self._pid
 
-    def fed(self, pid: int, seconds: float) -> None:
+    def pinged(self, pid: int, seconds: float) -> None:
         """Expect the watchdog's process to end in so many seconds, unless another ping follows."""
         if self._timer is not None:
             self._timer.cancel()
@@ -138,15 +138,15 @@ class WatchdogPinger:
         self._until = Usec(0)
         self._feeding: asyncio.Task[None] | None = None
 
-    def feed(self, until: Usec) -> None:
-        """Put the reset off to ``until`` as soon as PID 1 listens; a feed that still waits says this too."""
+    def ping(self, until: Usec) -> None:
+        """Postpone the reset to ``until`` as soon as PID 1 listens; a waiting ping takes this deadline."""
         self._until = until
         if self._feeding is None or self._feeding.done():
             self._feeding = asyncio.get_running_loop().create_task(self._feed())
         self._feeds += 1
-        if self._feeds == 2 * SILENT_FEEDS:
+        if self._feeds == 2 * PINGS_PER_QUERY:
             _logger.warning("The message bus does not answer: %s", SILENCE)
-        if self._feeds % SILENT_FEEDS == 0:
+        if self._feeds % PINGS_PER_QUERY == 0:
             self._question()
 
     async def _feed(self) -> None:
@@ -155,7 +155,7 @@ class WatchdogPinger:
             if await self._is_reading():
                 span = Usec(self._until - now())
                 if send_watchdog(self._path, pid, span):
-                    self._fallback.fed(pid, span / USEC_PER_SEC)
+                    self._fallback.pinged(pid, span / USEC_PER_SEC)
                     return
             await asyncio.sleep(RETRY_SEC)
 

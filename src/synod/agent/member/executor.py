@@ -85,7 +85,7 @@ class Executor:
             case effects.Reply(client=client, status=status, text=text):
                 self._clients.answer(client, status, text)
             case effects.TurnAway():
-                self._activation_filter.turn_away(effect)
+                self._activation_filter.reject(effect)
             case effects.ShowStatus(client=client, text=text):
                 self._clients.status(client, text)
             case effects.Extend(client=client, span=span):
@@ -97,7 +97,7 @@ class Executor:
             case effects.LogClosed():
                 self._log_closed(effect)
             case effects.PingWatchdog(until=until):
-                self._watchdog.feed(until)
+                self._watchdog.ping(until)
             case effects.Fence(order=order, target=target):
                 self._fencer.fence(order, target)
             case _:

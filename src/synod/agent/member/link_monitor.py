@@ -47,7 +47,7 @@ class LinkMonitor:
             return
         with kernel:
             kernel.bind((0, _GROUPS))
-            loop.add_reader(kernel, self._stir, kernel)
+            loop.add_reader(kernel, self._on_link_event, kernel)
             try:
                 await asyncio.sleep(_HEAD_START_SEC)
                 while True:
@@ -57,7 +57,7 @@ class LinkMonitor:
             finally:
                 loop.remove_reader(kernel)
 
-    def _stir(self, kernel: socket.socket) -> None:
+    def _on_link_event(self, kernel: socket.socket) -> None:
         self._wakeup.set()
         try:
             while kernel.recv(_BYTES_MAX):

@@ -33,7 +33,7 @@ from synod.net.sockets import explain
 
 PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}
 
-PATIENT: Final = LeaseTiming(stop_percent=70)
+ETCD_LEASE: Final = LeaseTiming(stop_percent=70)
 """Leases where an etcd keeps the log. Both leaders may be lost at once, etcd's and ours, and are replaced
 one after the other: that must not stop units on nodes that live. What is left is for the orderly stop.
 """
@@ -151,9 +151,9 @@ class LogInEtcd:
         *,
         is_new: bool,
     ) -> None:
-        self.lease: Final = replace(PATIENT, asked=settings.lease_usec)
+        self.lease: Final = replace(ETCD_LEASE, asked=settings.lease_usec)
         self._gateway = open_gateway(settings, feed)
-        self._record = _open_record(files, membership, feed, is_new=is_new)
+        self._record = _open_cache(files, membership, feed, is_new=is_new)
         self.core: Final = EtcdLog(
             name=membership.node,
             prefix=prefix_of(settings, membership),
@@ -176,7 +176,7 @@ class LogInEtcd:
             await self._record.close()
 
 
-def _open_record(
+def _open_cache(
     files: MembershipFiles, membership: Membership, feed: Callable[[Event], None], *, is_new: bool
 ) -> LogWriter | None:
     """Open what this node has read of the log; None if nothing can be kept.

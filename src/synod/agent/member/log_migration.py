@@ -30,7 +30,7 @@ from synod.config.schema import EMBEDDED, ETCD, Settings
 from synod.engine.protocol.effects import LogClosed
 from synod.log.etcd.keys import Anchor, Keys, encode_value, end_of
 from synod.log.etcd.requests import TXN, Json, is_created_at, put, read, txn
-from synod.log.etcd.responses import Answer, read_answer
+from synod.log.etcd.responses import Response, parse_response
 from synod.log.etcd.timing import PART_BYTES_MAX, TIMEOUT_USEC
 from synod.log.protocol.effects import Ask, Persist
 from synod.log.protocol.entries import HardState
@@ -57,7 +57,7 @@ class Etcd:
         self._waiting: dict[int, asyncio.Future[Answered]] = {}
         self._count = 0
 
-    async def ask(self, *then: Json, when: tuple[Json, ...] = ()) -> Answer:
+    async def ask(self, *then: Json, when: tuple[Json, ...] = ()) -> Response:
         """Do all of it if ``when`` holds, as one step; raise NotQuorateError when etcd does not say so."""
         self._count += 1
         answer: asyncio.Future[Answered] = asyncio.get_running_loop().create_future()
@@ -68,7 +68,7 @@ class Etcd:
         if answered.status is not Outcome.DONE:
             raise NotQuorateError(f"etcd: {answered.body.get('message')}")
         try:
-            return read_answer(answered.body)
+            return parse_response(answered.body)
         except MalformedError as error:
             raise IndefiniteError(f"etcd's answer is not understood: {error}") from None
 
@@ -135,7 +135,7 @@ class Migration:
         if self._closed is not None:
             await self._begin(self._closed)
             return self._closed.successor
-        return ETCD if self._is_ready and await self._look() else ""
+        return ETCD if self._is_ready and await self._poll() else ""
 
     async def _pause(self) -> None:
         """Wait until something may have changed: for who is not ready only the entry changes anything."""
@@ -151,7 +151,7 @@ class Migration:
             self._etcd = Etcd(self._settings)
         return self._etcd
 
-    async def _look(self) -> bool:
+    async def _poll(self) -> bool:
         """Say that this node is ready; return whether the new log is in etcd already."""
         ready = put(f"{self._ready}{self._membership.node}")
         answer = await self._reach().ask(ready, read(self._keys.anchor))

@@ -150,8 +150,8 @@ class RunningMember:
     def feed(self, event: Event) -> None:
         """Let the node digest an event."""
         self._host.feed(event)
-        self._files_timer.stir()
-        self._members_timer.stir()
+        self._files_timer.note_wakeup()
+        self._members_timer.note_wakeup()
         if self.node.view.is_registered:
             self._registered.set()
         rows = self.node.state.rows

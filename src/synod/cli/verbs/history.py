@@ -24,7 +24,7 @@ from synod.model.snapshot import encode_state
 from synod.model.state import ClusterState
 from synod.planner.units.constraints import stands_in_the_way
 from synod.planner.units.placer import Placer
-from synod.planner.whatif.blockers import whereabouts
+from synod.planner.whatif.blockers import current_placement
 from synod.planner.whatif.explain import as_data
 
 _ENTRY = re.compile(r"\d{1,8}", re.ASCII)
@@ -40,7 +40,7 @@ def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
     row = past.state.rows.get(unit)
     if row is None:
         raise NoSuchObjectError(f"after entry {past.entry}, {past.state.absence(unit)}")
-    table = Placer(past.state, whereabouts(past.state, unit)).weigh(row)
+    table = Placer(past.state, current_placement(past.state, unit)).weigh(row)
     homes = [f"{grant.node}{_since(log, grant.epoch)}" for _, grant in sorted(row.grants.items())]
     return {
         "unit": unit,

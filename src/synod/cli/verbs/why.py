@@ -66,7 +66,7 @@ def _find(image: str, unit: str, node: str | None) -> Answer:
 
 def _data(found: Counterfactual) -> Mapping[str, object]:
     constraints = [
-        {"text": one.text, "otherwise": one.otherwise, "command": one.verb} for one in found.remedies
+        {"text": one.text, "otherwise": one.otherwise, "command": one.verb} for one in found.suggestions
     ]
     return {"node": found.node, "constraints": constraints}
 
@@ -78,10 +78,10 @@ def _sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
         more = "" if least.is_proved else ", though not everything was tried"
         let = "have let" if is_past else "let"
         return f"Nothing was found that would {let} it run on {node}{more}." if node is not None else ""
-    if not found.remedies:
+    if not found.suggestions:
         return ""
-    conditions = " and ".join(one.otherwise for one in found.remedies)
-    verbs = "; ".join(one.verb for one in found.remedies if one.verb)
+    conditions = " and ".join(one.otherwise for one in found.suggestions)
+    verbs = "; ".join(one.verb for one in found.suggestions if one.verb)
     more = "" if least.is_proved else " (less may do: not everything was tried)"
     if is_past:
         return f"It would have run on {found.node} if {conditions}{more}."

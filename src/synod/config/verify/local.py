@@ -15,7 +15,7 @@ from synod.config.finding import Finding, finding
 from synod.config.keys import UNIT_KEYS
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import split_name
-from synod.config.verify.placement import COMPANY
+from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, eligible
 
 _ORDER: Final = ("After", "Before")
@@ -114,7 +114,7 @@ def _is_repeated(view: View, line: _Line) -> bool:
 
 def _are_together(view: View, one: str, other: str) -> bool:
     """Return whether two units are never on different nodes, as far as annotations tell."""
-    ours, theirs = view.reach(one, COMPANY), view.reach(other, COMPANY)
+    ours, theirs = view.reach(one, COLOCATION_KEYS), view.reach(other, COLOCATION_KEYS)
     if other in ours or one in theirs:
         return True
     heads = [view.spec(name) for name in ours if name in theirs]

@@ -18,7 +18,7 @@ from synod.config.verify.view import View, at_mention, demands, eligible, rules_
 from synod.model.attributes import INFINITY, NAME, Condition, Operator
 from synod.model.spec import Reaction, UnitSpec
 
-COMPANY: Final = ("ColocateWith",)
+COLOCATION_KEYS: Final = ("ColocateWith",)
 _COMPULSORY: Final = ("Requires", "BindsTo")
 _EXCLUSIVE_KEYS: Final = (
     "Prefer", "Stickiness", "Priority", "ColocateWith", "SeparateFrom", "FailureLimit", "FailureExpireSec",
@@ -36,7 +36,7 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
     needs = [mention for key in (*PULLING, "Requisite") for mention in annotation.of(key)]
     company = list(annotation.of("ColocateWith"))
     yield from _quarrels(view, unit, needs, _COMPULSORY, "Conflicts")
-    yield from _quarrels(view, unit, company, COMPANY, "SeparateFrom")
+    yield from _quarrels(view, unit, company, COLOCATION_KEYS, "SeparateFrom")
     spec = annotation.spec
     if spec is None:
         return
@@ -137,7 +137,7 @@ def _company(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSp
 def _common(view: View, name: str) -> tuple[str, ...] | None:
     """Return the nodes on which a unit may run with all that it goes with; None for any."""
     left: tuple[str, ...] | None = None
-    for member in view.reach(name, COMPANY):
+    for member in view.reach(name, COLOCATION_KEYS):
         spec = view.spec(member)
         left = _meet(left, eligible(spec)) if spec is not None else left
     return left

@@ -11,7 +11,7 @@ from synod.base.ids import UnitName
 from synod.config.finding import Finding, finding
 from synod.config.load import LoadedUnit
 from synod.config.specifiers import split_name
-from synod.config.verify.placement import COMPANY
+from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, at_annotation
 
 _PARTNER: Final = {"socket": ("Socket", "Service"), "path": ("Path", "Unit")}
@@ -35,7 +35,7 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
         yield finding(
             "idle-trigger", message, file=unit.fragment.path, unit=unit.name, hint=f"annotate it, and {hint}"
         )
-    elif unit.annotation is not None and unit.name not in view.reach(target, COMPANY):
+    elif unit.annotation is not None and unit.name not in view.reach(target, COLOCATION_KEYS):
         message = f"{target}, which it starts, may be placed on another node"
         yield at_annotation(unit.annotation, "apart-from-trigger", message, hint=hint)
 

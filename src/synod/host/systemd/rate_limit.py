@@ -14,7 +14,7 @@ from typing import Final
 from synod.base.errors import SynodError
 
 BURST: Final = 16
-"""Jobs in one go, of which a feed may have to wait for all: on a busy node with 1,000 units 25 ms each."""
+"""Jobs in one burst. A watchdog ping may wait for all: 25 ms each on a busy node with 1,000 units."""
 REST_SEC: Final = 0.01
 """After a burst: PID 1 turns to its jobs only when it has nothing else to do."""
 TIMEOUT_SEC: Final = 5.0

@@ -25,7 +25,7 @@ from synod.log.protocol.snapshot import Heard, Snapshot
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Place:
+class BatchEnd:
     """The position of the end of a batch in the log."""
 
     revision: int
@@ -36,13 +36,13 @@ class Place:
     """Of its last entry."""
 
 
-class Trail:
+class ReplayBuffer:
     """The entries delivered between one state that the host offers and the next."""
 
     def __init__(self) -> None:
-        self.restart(Place(revision=0, batches=0, index=Index(0)), Index(0), Term(0), ())
+        self.restart(BatchEnd(revision=0, batches=0, index=Index(0)), Index(0), Term(0), ())
 
-    def restart(self, place: Place, index: Index, term: Term, heard: Iterable[Heard]) -> None:
+    def restart(self, place: BatchEnd, index: Index, term: Term, heard: Iterable[Heard]) -> None:
         """Begin after entry ``index``, as a snapshot says; ``place`` is its last whole batch."""
         self.place = place
         """The last batch all of which was passed."""
@@ -50,9 +50,9 @@ class Trail:
         self.index = index
         self.term = term
         self.requests = EffectiveRequests(heard)
-        self._ahead: deque[tuple[Place, Term, tuple[ReqId, ...]]] = deque()
+        self._ahead: deque[tuple[BatchEnd, Term, tuple[ReqId, ...]]] = deque()
 
-    def add(self, place: Place, term: Term, reqs: tuple[ReqId, ...]) -> None:
+    def add(self, place: BatchEnd, term: Term, reqs: tuple[ReqId, ...]) -> None:
         """Note a batch that was delivered."""
         self._ahead.append((place, term, reqs))
 
@@ -71,7 +71,7 @@ class Trail:
         return True
 
 
-class Record:
+class DiskCache:
     """The entries delivered to the host, to be written to the local disk."""
 
     def __init__(self, durable: Durable | None) -> None:
@@ -88,18 +88,18 @@ class Record:
         self._awaited: Index | None = None  # a snapshot ahead of the disk: what follows it has to wait
         self._seq = 0
 
-    def recall(self, trail: Trail) -> Iterator[Install | Committed]:
-        """Yield the entries that were delivered before this start, and add them to ``trail``."""
+    def recall(self, replay_buffer: ReplayBuffer) -> Iterator[Install | Committed]:
+        """Yield the entries that were delivered before this start, and add them to ``replay_buffer``."""
         durable, self._durable = self._durable, Durable()
         snapshot, requests = durable.snapshot, EffectiveRequests()
         if snapshot is not None:
             requests = EffectiveRequests(snapshot.requests)
-            place = Place(revision=0, batches=0, index=snapshot.index)
-            trail.restart(place, snapshot.index, snapshot.term, snapshot.requests)
+            place = BatchEnd(revision=0, batches=0, index=snapshot.index)
+            replay_buffer.restart(place, snapshot.index, snapshot.term, snapshot.requests)
             yield Install(index=snapshot.index, term=snapshot.term, state=snapshot.state)
         for entry in durable.entries:
             assert entry.req is not None
-            trail.add(Place(revision=0, batches=0, index=entry.index), entry.term, (entry.req,))
+            replay_buffer.add(BatchEnd(revision=0, batches=0, index=entry.index), entry.term, (entry.req,))
             self.index = entry.index
             self._recalled = Committed(
                 index=entry.index,

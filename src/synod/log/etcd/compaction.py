@@ -10,7 +10,7 @@ from collections.abc import Callable
 from synod.base.codec import MalformedError
 from synod.base.ids import Term
 from synod.base.usec import Usec
-from synod.log.etcd.cache import Record
+from synod.log.etcd.cache import DiskCache
 from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Anchor, decode_value, encode_value, end_of
 from synod.log.etcd.reader import Reader
@@ -27,8 +27,8 @@ from synod.log.etcd.requests import (
     read,
     txn,
 )
-from synod.log.etcd.responses import Answer
-from synod.log.etcd.state import Refusal, State
+from synod.log.etcd.responses import Response
+from synod.log.etcd.state import RequestFailure, State
 from synod.log.etcd.timing import HISTORY_USEC, PART_BYTES_MAX
 from synod.log.protocol.events import Compact
 from synod.log.protocol.membership import Configuration
@@ -38,11 +38,11 @@ from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 class Compaction:
     """What the leader does so that etcd does not fill up."""
 
-    def __init__(self, state: State, reader: Reader, election: Election, record: Record) -> None:
+    def __init__(self, state: State, reader: Reader, election: Election, cache: DiskCache) -> None:
         self._state = state
         self._reader = reader
         self._election = election
-        self._record = record
+        self._cache = cache
         self._is_writing = False
         self._forget_at: Usec | None = None
         self._old_revision = 0  # what may be forgotten then
@@ -51,28 +51,28 @@ class Compaction:
 
     def compact(self, event: Compact) -> None:
         """Write a snapshot of what the host has come to: here, and while leading in etcd as well."""
-        trail = self._reader.trail
-        if not trail.go_to(event.index) or not trail.term:
+        replay_buffer = self._reader.replay_buffer
+        if not replay_buffer.go_to(event.index) or not replay_buffer.term:
             return
         snapshot = Snapshot(
-            index=trail.index,
-            term=trail.term,
+            index=replay_buffer.index,
+            term=replay_buffer.term,
             configuration=Configuration(),
-            requests=trail.requests.heard(),
+            requests=replay_buffer.requests.heard(),
             state=event.state,
         )
-        self._record.shorten(snapshot)
+        self._cache.shorten(snapshot)
         if self._is_writing or not self._election.is_leading:
             return
         data = encode_snapshot(snapshot)
         parts = [data[begin : begin + PART_BYTES_MAX] for begin in range(0, len(data), PART_BYTES_MAX)]
-        place = trail.place
+        place = replay_buffer.place
         anchor = Anchor(revision=place.revision, batches=place.batches, index=place.index, base=Term(0))
         self._is_writing = True
-        self._step((read(self._state.keys.anchor),), lambda answer: self._begin(anchor, parts, answer))
+        self._step((read(self._state.keys.anchor),), lambda response: self._begin(anchor, parts, response))
 
-    def _begin(self, anchor: Anchor, parts: list[bytes], answer: Answer) -> None:
-        before = _anchor_in(answer)
+    def _begin(self, anchor: Anchor, parts: list[bytes], response: Response) -> None:
+        before = _anchor_in(response)
         if before is not None and before.revision >= anchor.revision:
             self._is_writing = False
             return
@@ -80,15 +80,15 @@ class Compaction:
         prefix = self._state.keys.parts(anchor.revision)
         names = (prefix, end_of(prefix))
         # One copy of a request that was sent twice may arrive late, when the pieces are this node's own.
-        is_as_read = is_older(*names, answer.revision)
+        is_as_read = is_older(*names, response.revision)
         self._step((delete(*names),), lambda _: self._write(anchor, parts, 0, before), is_as_read)
 
-    def _step(self, what: tuple[Json, ...], then: Callable[[Answer], None], *when: Json) -> None:
+    def _step(self, what: tuple[Json, ...], then: Callable[[Response], None], *when: Json) -> None:
         """Do something that only the leader may do, and go on if it was done."""
 
-        def answered(answer: Answer | Refusal) -> None:
-            if isinstance(answer, Answer) and answer.succeeded:
-                then(answer)
+        def answered(response: Response | RequestFailure) -> None:
+            if isinstance(response, Response) and response.succeeded:
+                then(response)
             else:
                 self._is_writing = False  # the host offers its state again
 
@@ -118,7 +118,7 @@ class Compaction:
             steps.append(nested(txn(delete(*old), when=(is_older(*old, anchor.revision),))))
         self._step(tuple(steps), self._done)
 
-    def _done(self, _: Answer) -> None:
+    def _done(self, _: Response) -> None:
         self._is_writing = False
 
     # History
@@ -142,9 +142,9 @@ class Compaction:
         self._forget_at, self._old_revision = Usec(self._state.now + HISTORY_USEC), self._reader.seen
 
 
-def _anchor_in(answer: Answer) -> Anchor | None:
+def _anchor_in(response: Response) -> Anchor | None:
     """Return the anchor that was found; None also for one that nobody could have read."""
     try:
-        return decode_value(Anchor, answer.pairs[0].value) if answer.pairs else None
+        return decode_value(Anchor, response.pairs[0].value) if response.pairs else None
     except MalformedError:
         return None

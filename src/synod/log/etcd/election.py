@@ -33,8 +33,8 @@ from synod.log.etcd.requests import (
     put_again,
     txn,
 )
-from synod.log.etcd.responses import Answer, Pair
-from synod.log.etcd.state import Refusal, State, Then
+from synod.log.etcd.responses import Pair, Response
+from synod.log.etcd.state import RequestFailure, State, Then
 from synod.log.etcd.timing import DRIFT_PERCENT, LEASE_SEC, MARK_USEC, RETRY_USEC
 from synod.log.protocol.effects import TransferRejected
 
@@ -146,7 +146,7 @@ class Election:
         # Should that come to nothing, or its outcome not be seen, it is done again.
         self._act_at = Usec(self._state.now + self._state.timing.election_min)
         if self._holder is None:
-            self._state.ask(GRANT, grant(LEASE_SEC), self._stand)
+            self._state.ask(GRANT, grant(LEASE_SEC), self._campaign)
         elif self._holder.node == self._state.name:
             self._leave(self._try_again)
         else:
@@ -154,35 +154,35 @@ class Election:
             self._act_at = Usec(self._state.now + RETRY_USEC)
             keys, me = self._state.keys, self._state.name.encode()
             is_silent = is_written_at(keys.leader, self._modified)
-            question = txn(put(keys.successor, me), delete(keys.leader), when=(is_silent,))
-            self._state.ask(TXN, question, lambda _: None)
+            request = txn(put(keys.successor, me), delete(keys.leader), when=(is_silent,))
+            self._state.ask(TXN, request, lambda _: None)
 
-    def _stand(self, answer: Answer | Refusal) -> None:
+    def _campaign(self, response: Response | RequestFailure) -> None:
         """Create the key, unless there is one; who leads is told by the one order."""
         state = self._state
-        if isinstance(answer, Refusal) or not answer.lease:
-            return self._try_again(answer)
+        if isinstance(response, RequestFailure) or not response.lease:
+            return self._try_again(response)
         if self._holder is not None:
             return None
-        self._lease, self._written_at = answer.lease, state.now
+        self._lease, self._written_at = response.lease, state.now
         self._me = Holder(node=state.name, life=state.entropy.below(_LIFE_LIMIT))
         leader = state.keys.leader
-        question = txn(
+        request = txn(
             put(leader, encode_value(self._me), lease=self._lease),
             put(state.keys.marks),
             when=(is_created_at(leader, 0),),
         )
-        return state.ask(TXN, question, self._try_again)
+        return state.ask(TXN, request, self._try_again)
 
-    def _try_again(self, answer: Answer | Refusal) -> None:
+    def _try_again(self, response: Response | RequestFailure) -> None:
         """Act again soon, unless somebody leads by now: to act would mean to put that one out."""
-        if isinstance(answer, Refusal) and self.leader is None:
+        if isinstance(response, RequestFailure) and self.leader is None:
             self._act_at = Usec(self._state.now + RETRY_USEC)
 
-    def _leave(self, then: Then, *last_words: Json) -> None:
+    def _leave(self, then: Then, *final_writes: Json) -> None:
         leader = self._state.keys.leader
-        question = txn(*last_words, delete(leader), when=(is_created_at(leader, self.created),))
-        self._state.ask(TXN, question, then)
+        request = txn(*final_writes, delete(leader), when=(is_created_at(leader, self.created),))
+        self._state.ask(TXN, request, then)
 
     def resign(self) -> None:
         """Lead no more; the key is deleted as soon as etcd can be reached, or goes with its lease."""
@@ -197,9 +197,9 @@ class Election:
             state.effects.append(TransferRejected(to=to, reason=reason))
             return
 
-        def answered(answer: Answer | Refusal) -> None:
-            if isinstance(answer, Refusal):
-                state.effects.append(TransferRejected(to=to, reason=answer.reason))
+        def answered(response: Response | RequestFailure) -> None:
+            if isinstance(response, RequestFailure):
+                state.effects.append(TransferRejected(to=to, reason=response.reason))
 
         self._leave(answered, put(state.keys.successor, to.encode()))
 

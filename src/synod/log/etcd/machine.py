@@ -26,7 +26,7 @@ may write and lead.
 from synod.base.ids import Index, NodeName, Term
 from synod.base.machine import Entropy
 from synod.base.usec import Usec
-from synod.log.etcd.cache import Record
+from synod.log.etcd.cache import DiskCache
 from synod.log.etcd.compaction import Compaction
 from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Keys
@@ -92,11 +92,11 @@ class EtcdLog:
             name=name, keys=Keys(prefix), entropy=entropy, timing=timing if timing is not None else Timing()
         )
         self._election = Election(self._state)
-        self._record = Record(durable)
-        self._reader = Reader(self._state, self._election, self._record, may_be_empty=is_new)
+        self._cache = DiskCache(durable)
+        self._reader = Reader(self._state, self._election, self._cache, may_be_empty=is_new)
         self._looks = ReadIndex(self._state, self._reader, self._election)
         self._writer = Writer(self._state, self._reader, self._election)
-        self._archive = Compaction(self._state, self._reader, self._election, self._record)
+        self._archive = Compaction(self._state, self._reader, self._election, self._cache)
         self._is_started = False
         self._was_quorate = False
         self._seen = self._outward
@@ -138,12 +138,12 @@ class EtcdLog:
     @property
     def commit_index(self) -> Index:
         """Everything up to here was emitted."""
-        return self._record.index
+        return self._cache.index
 
     @property
     def last_index(self) -> Index:
         """The same: a node holds nothing that is not committed."""
-        return self._record.index
+        return self._cache.index
 
     @property
     def quorate(self) -> bool:
@@ -152,7 +152,7 @@ class EtcdLog:
 
     def match_index(self, peer: NodeName) -> Index | None:
         """Return the end of the log: etcd has it at hand for all, and nobody leads who has not read it."""
-        return self._record.index
+        return self._cache.index
 
     @property
     def deadline(self) -> Usec | None:
@@ -181,7 +181,7 @@ class EtcdLog:
                 self._digest(one)
         if not was_damaged:
             self._settle()
-        unsaved = self._record.take_unsaved()
+        unsaved = self._cache.take_unsaved()
         if unsaved is not None:
             state.effects.append(unsaved)
         effects, state.effects = tuple(state.effects), []
@@ -205,7 +205,7 @@ class EtcdLog:
             case ChangeMembership():
                 self._refuse(event)
             case SnapshotPersisted() | PersistFailed():
-                self._record.hear(event)
+                self._cache.hear(event)
             case _:
                 pass  # what nodes say to each other when they keep the log themselves
 

@@ -14,9 +14,9 @@ from synod.log.etcd.election import Election
 from synod.log.etcd.keys import after
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.requests import TXN, is_created_at, read, txn
-from synod.log.etcd.responses import Answer, Pair
-from synod.log.etcd.state import Refusal, State
-from synod.log.etcd.timing import LOOK_TIMEOUT_USEC, LOOK_USEC
+from synod.log.etcd.responses import Pair, Response
+from synod.log.etcd.state import RequestFailure, State
+from synod.log.etcd.timing import POLL_TIMEOUT_USEC, POLL_USEC
 from synod.log.protocol.effects import ReadFailed, ReadReady
 from synod.log.protocol.timing import PENDING_READS_MAX
 
@@ -70,7 +70,7 @@ class ReadIndex:
             else:
                 self.is_quorate = False
         if self._look_at <= now and not self._is_looking:
-            self._look()
+            self._poll()
 
     # Barriers
 
@@ -84,7 +84,7 @@ class ReadIndex:
         self._until[token] = Usec(self._state.now + self._state.timing.election_max)
         self._waiting.append(token)
         if not self._is_looking:
-            self._look()
+            self._poll()
 
     def settle(self) -> None:
         """Answer those for whom enough is delivered."""
@@ -99,37 +99,37 @@ class ReadIndex:
 
     # Polls
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         state, election = self._state, self._election
         tokens, self._waiting = self._waiting, []
         began_at, mark, created = state.now, election.mark, election.created if election.is_leading else None
         self._is_looking = True
         self._silent_since = self._silent_since if self._silent_since is not None else began_at
-        self._look_at = Usec(began_at + LOOK_USEC)
+        self._look_at = Usec(began_at + POLL_USEC)
         head = read(state.keys.leader, after(state.keys.newest))
-        question = txn(head)
+        request = txn(head)
         if mark:
             leads = is_created_at(state.keys.leader, election.created)
-            question = txn(*mark, head, when=(leads,), otherwise=(head,))
+            request = txn(*mark, head, when=(leads,), otherwise=(head,))
 
-        def answered(answer: Answer | Refusal) -> None:
+        def answered(response: Response | RequestFailure) -> None:
             self._is_looking = False
-            if isinstance(answer, Refusal):
+            if isinstance(response, RequestFailure):
                 for token in tokens:
                     self._fail(token)
                 return
             self.is_quorate, self._silent_since = True, None
-            if mark and answer.succeeded:
+            if mark and response.succeeded:
                 election.marked(began_at)
-            self._learn(answer, tokens, created)
+            self._learn(response, tokens, created)
             if self._waiting:
-                self._look()
+                self._poll()
 
-        state.ask(TXN, question, answered, LOOK_TIMEOUT_USEC)
+        state.ask(TXN, request, answered, POLL_TIMEOUT_USEC)
 
-    def _learn(self, answer: Answer, tokens: list[int], created: int | None) -> None:
+    def _learn(self, response: Response, tokens: list[int], created: int | None) -> None:
         """Process a poll's response; ``created`` is the term that this node led when it sent the poll."""
-        keys, pairs = self._state.keys, {pair.key: pair for pair in answer.pairs}
+        keys, pairs = self._state.keys, {pair.key: pair for pair in response.pairs}
         leader, marks, newest = (
             pairs.get(name, _NOTHING) for name in (keys.leader, keys.marks, keys.newest)
         )
@@ -144,9 +144,9 @@ class ReadIndex:
             or marks.version > self._reader.marks
             or bool(leader.version) is self._election.is_vacant
         )
-        self._watch_the_watch(is_missing=is_missing)
+        self._check_watch(is_missing=is_missing)
 
-    def _watch_the_watch(self, *, is_missing: bool) -> None:
+    def _check_watch(self, *, is_missing: bool) -> None:
         """Distrust the watch if etcd has changes and the watch has delivered none for too long."""
         now, told = self._state.now, (self._reader.batches, self._reader.marks)
         if not is_missing:

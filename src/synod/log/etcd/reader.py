@@ -15,12 +15,12 @@ from typing import Final
 from synod.base.codec import MalformedError
 from synod.base.ids import Index, Term
 from synod.base.usec import Usec
-from synod.log.etcd.cache import Place, Record, Trail
+from synod.log.etcd.cache import BatchEnd, DiskCache, ReplayBuffer
 from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Anchor, Batch, after, decode_value, end_of
 from synod.log.etcd.requests import TXN, WATCH, read, txn, watch
-from synod.log.etcd.responses import Answer, Pair
-from synod.log.etcd.state import Refusal, State
+from synod.log.etcd.responses import Pair, Response
+from synod.log.etcd.state import RequestFailure, State
 from synod.log.etcd.timing import PAGE_PAIRS_MAX, RETRY_USEC
 from synod.log.protocol.dedup import EffectiveRequests
 from synod.log.protocol.effects import Committed, Install
@@ -33,7 +33,7 @@ _LOSS: Final = (
 
 
 @dataclass(slots=True, kw_only=True)
-class _Picture:
+class _FullRead:
     """All that etcd has at one revision, while it is being read."""
 
     revision: int
@@ -48,11 +48,11 @@ class _Picture:
 class Reader:
     """Delivers entries in their order, each once."""
 
-    def __init__(self, state: State, election: Election, record: Record, *, may_be_empty: bool) -> None:
+    def __init__(self, state: State, election: Election, cache: DiskCache, *, may_be_empty: bool) -> None:
         self._may_be_empty = may_be_empty
         self._state = state
         self._election = election
-        self._record = record
+        self._cache = cache
         self.revision = 0
         """Everything that was written up to here is delivered: no watch is trusted beyond the last batch."""
 
@@ -66,7 +66,7 @@ class Reader:
         self.term = Term(0)
         """Of the last entry delivered."""
 
-        self.trail = Trail()
+        self.replay_buffer = ReplayBuffer()
         self._requests = EffectiveRequests()
         self._installed = Index(0)  # what the last snapshot covers
         self.seen = 0
@@ -94,58 +94,60 @@ class Reader:
 
     def begin(self) -> None:
         """Tell the host what this node knew when it ended, then read what etcd has."""
-        self._state.effects += self._record.recall(self.trail)
+        self._state.effects += self._cache.recall(self.replay_buffer)
         self.load()
 
     def load(self) -> None:
         """Read everything that this node does not know, then follow."""
         self._is_following, self._tried_at = False, self._state.now
         keys = self._state.keys
-        question = txn(read(keys.anchor), read(keys.leader, after(keys.newest)))
-        self._state.ask(TXN, question, self._look_around)
+        request = txn(read(keys.anchor), read(keys.leader, after(keys.newest)))
+        self._state.ask(TXN, request, self._begin_full_read)
 
-    def _look_around(self, answer: Answer | Refusal) -> None:
-        if isinstance(answer, Refusal):
+    def _begin_full_read(self, response: Response | RequestFailure) -> None:
+        if isinstance(response, RequestFailure):
             return self._retry(self.load)
-        keys, pairs = self._state.keys, {pair.key: pair for pair in answer.pairs}
+        keys, pairs = self._state.keys, {pair.key: pair for pair in response.pairs}
         batches, marks = (pairs[name].version if name in pairs else 0 for name in (keys.newest, keys.marks))
         try:
             anchor = decode_value(Anchor, pairs[keys.anchor].value) if keys.anchor in pairs else _NOTHING
         except MalformedError as error:
             return self._state.fail(f"'{keys.anchor}' in etcd is not understood: {error}")
-        picture = _Picture(
-            revision=answer.revision,
+        full_read = _FullRead(
+            revision=response.revision,
             anchor=anchor,
             leader=pairs.get(keys.leader),
             batches=batches,
             marks=marks,
         )
-        if not (picture.batches or anchor.index or self.batches or self._may_be_empty):
+        if not (full_read.batches or anchor.index or self.batches or self._may_be_empty):
             text = "are its address and the prefix the same as on the other nodes, and has it all its data?"
             return self._state.fail(f"etcd has nothing under '{keys.entries}': {text}")
-        if picture.revision < self.revision or picture.batches < self.batches:
+        if full_read.revision < self.revision or full_read.batches < self.batches:
             return self._fail_forgotten()
 
         def read_entries() -> None:
-            self._read_all(picture, keys.entries, picture.entries, lambda: self._take(picture))
+            self._read_all(full_read, keys.entries, full_read.entries, lambda: self._take(full_read))
 
         if anchor.index > self.index:
-            return self._read_all(picture, keys.parts(anchor.revision), picture.parts, read_entries)
+            return self._read_all(full_read, keys.parts(anchor.revision), full_read.parts, read_entries)
         return read_entries()
 
-    def _read_all(self, picture: _Picture, prefix: str, found: list[Pair], then: Callable[[], None]) -> None:
+    def _read_all(
+        self, full_read: _FullRead, prefix: str, found: list[Pair], then: Callable[[], None]
+    ) -> None:
         """Read all pairs whose names begin with ``prefix``, as they were when the full read began."""
 
         def ask() -> None:
             first = after(found[-1].key) if found else prefix
-            question = read(first, end_of(prefix), limit=PAGE_PAIRS_MAX, revision=picture.revision)
-            self._state.ask(TXN, txn(question), take)
+            request = read(first, end_of(prefix), limit=PAGE_PAIRS_MAX, revision=full_read.revision)
+            self._state.ask(TXN, txn(request), take)
 
-        def take(answer: Answer | Refusal) -> None:
-            if isinstance(answer, Refusal):
+        def take(response: Response | RequestFailure) -> None:
+            if isinstance(response, RequestFailure):
                 return self._retry(self.load)  # perhaps etcd has forgotten that revision by now
-            found.extend(answer.pairs)
-            return ask() if answer.has_more and answer.pairs else then()
+            found.extend(response.pairs)
+            return ask() if response.has_more and response.pairs else then()
 
         ask()
 
@@ -153,41 +155,41 @@ class Reader:
         entries = self._state.keys.entries
         self._state.fail(f"etcd has forgotten entries under '{entries}' that it had: {_LOSS}")
 
-    def _take(self, picture: _Picture) -> None:
+    def _take(self, full_read: _FullRead) -> None:
         if not self.revision:
-            self.trail = Trail()  # what was recalled has no places in etcd
-        if picture.anchor.index > self.index and not self._install(picture):
+            self.replay_buffer = ReplayBuffer()  # what was recalled has no places in etcd
+        if full_read.anchor.index > self.index and not self._install(full_read):
             return
-        anchor, by_age = picture.anchor, sorted(picture.entries, key=lambda pair: pair.modified)
+        anchor, by_age = full_read.anchor, sorted(full_read.entries, key=lambda pair: pair.modified)
         entries = [pair for pair in by_age if pair.modified > anchor.revision]
-        if anchor.batches + len(entries) != picture.batches:
-            count = f"of {picture.batches - anchor.batches} batches {len(entries)} are there"
+        if anchor.batches + len(entries) != full_read.batches:
+            count = f"of {full_read.batches - anchor.batches} batches {len(entries)} are there"
             return self._state.fail(
                 f"entries are missing in etcd under '{self._state.keys.entries}': {count}"
             )
         if not all(self._deliver(pair) for pair in entries[self.batches - anchor.batches :]):
             return
-        if self.index < self._record.index:
+        if self.index < self._cache.index:
             return self._fail_forgotten()
-        self.revision = self.seen = picture.revision
-        self.marks = picture.marks
-        self._election.begin(picture.leader, picture.anchor.base)
+        self.revision = self.seen = full_read.revision
+        self.marks = full_read.marks
+        self._election.begin(full_read.leader, full_read.anchor.base)
         self._follow()
 
-    def _install(self, picture: _Picture) -> bool:
+    def _install(self, full_read: _FullRead) -> bool:
         try:
-            snapshot = decode_snapshot(b"".join(pair.value for pair in picture.parts))
+            snapshot = decode_snapshot(b"".join(pair.value for pair in full_read.parts))
         except MalformedError as error:
             self._state.fail(f"the snapshot in etcd is damaged: {error}")
             return False
-        anchor = picture.anchor
-        place = Place(revision=anchor.revision, batches=anchor.batches, index=anchor.index)
-        self.trail.restart(place, snapshot.index, snapshot.term, snapshot.requests)
+        anchor = full_read.anchor
+        place = BatchEnd(revision=anchor.revision, batches=anchor.batches, index=anchor.index)
+        self.replay_buffer.restart(place, snapshot.index, snapshot.term, snapshot.requests)
         self._requests = EffectiveRequests(snapshot.requests)
         self.index, self.term, self.batches = anchor.index, snapshot.term, anchor.batches
         self._installed = snapshot.index
-        if snapshot.index > self._record.index:
-            self._record.begin_after(snapshot)
+        if snapshot.index > self._cache.index:
+            self._cache.begin_after(snapshot)
             effect = Install(index=snapshot.index, term=snapshot.term, state=snapshot.state)
             self._state.effects.append(effect)
         return True
@@ -197,22 +199,22 @@ class Reader:
     def _follow(self) -> None:
         self._is_following, self._tried_at = True, self._state.now
         keys = self._state.keys
-        question = watch(keys.entries, after(keys.newest), self.seen + 1)
-        self._state.ask(WATCH, question, self._see)
+        request = watch(keys.entries, after(keys.newest), self.seen + 1)
+        self._state.ask(WATCH, request, self._see)
 
     def doubt(self) -> None:
         """Read everything anew: something should have come and has not."""
         if self._is_following and self._again is None:
             self.load()
 
-    def _see(self, answer: Answer | Refusal) -> None:
+    def _see(self, response: Response | RequestFailure) -> None:
         if not self._is_following:
             return None
-        if isinstance(answer, Refusal):
+        if isinstance(response, RequestFailure):
             return self._retry(self._follow)
-        if answer.is_cancelled:
+        if response.is_cancelled:
             return self.load()
-        for revision, pairs in groupby(answer.pairs, key=lambda pair: pair.modified):
+        for revision, pairs in groupby(response.pairs, key=lambda pair: pair.modified):
             if revision > self.seen and not self._see_step(revision, {pair.key: pair for pair in pairs}):
                 return None
         return None
@@ -260,18 +262,18 @@ class Reader:
                 )
                 if not self._tell(effect):
                     return False
-        place = Place(revision=pair.modified, batches=self.batches, index=self.index)
-        self.trail.add(place, self.term, tuple(entry.req for entry in batch.entries))
+        place = BatchEnd(revision=pair.modified, batches=self.batches, index=self.index)
+        self.replay_buffer.add(place, self.term, tuple(entry.req for entry in batch.entries))
         return True
 
     def _tell(self, entry: Committed) -> bool:
         """Tell the host of an entry that its disk did not have; return False if that contradicts it."""
-        if self._record.contradicts(entry):
+        if self._cache.contradicts(entry):
             entries = self._state.keys.entries
             self._state.fail(f"etcd has another entry {entry.index} under '{entries}' than it had: {_LOSS}")
             return False
-        if entry.index > self._record.index:
-            self._record.add(entry)
+        if entry.index > self._cache.index:
+            self._cache.add(entry)
             self._state.effects.append(entry)
         return True
 

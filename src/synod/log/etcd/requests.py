@@ -26,9 +26,9 @@ def txn(*then: Json, when: tuple[Json, ...] = (), otherwise: tuple[Json, ...] = 
     return {"compare": list(when), "success": list(then), "failure": list(otherwise)}
 
 
-def nested(question: Json) -> Json:
+def nested(request: Json) -> Json:
     """Make a transaction a part of another."""
-    return {"request_txn": question}
+    return {"request_txn": request}
 
 
 def read(first: str, end: str = "", *, limit: int = 0, revision: int = 0) -> Json:

@@ -34,7 +34,7 @@ class Pair:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class Response:
     """A response of etcd; fields that the request did not ask for have their defaults."""
 
     revision: int = 0
@@ -52,10 +52,10 @@ class Answer:
     """A watch is over: etcd has forgotten what it asks for."""
 
 
-def read_answer(body: Mapping[str, object]) -> Answer:
+def parse_response(body: Mapping[str, object]) -> Response:
     """Parse a response; raise MalformedError for anything that etcd would not send."""
     ranges = [body, *_ranges(body)]
-    return Answer(
+    return Response(
         revision=_number(_record(body, "header"), "revision"),
         succeeded=_flag(body, "succeeded"),
         pairs=(

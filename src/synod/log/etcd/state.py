@@ -11,7 +11,7 @@ from synod.base.machine import Entropy
 from synod.base.usec import Usec
 from synod.log.etcd.keys import Keys
 from synod.log.etcd.requests import WATCH, Json
-from synod.log.etcd.responses import Answer, read_answer
+from synod.log.etcd.responses import Response, parse_response
 from synod.log.etcd.timing import TIMEOUT_USEC
 from synod.log.protocol.effects import Ask, Effect, StorageFailed
 from synod.log.protocol.events import Answered, Outcome
@@ -19,7 +19,7 @@ from synod.log.protocol.timing import Timing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Refusal:
+class RequestFailure:
     """A request got no usable response."""
 
     reason: str
@@ -27,7 +27,7 @@ class Refusal:
     """It was not done and will not be; else it may have been."""
 
 
-Then = Callable[[Answer | Refusal], None]
+Then = Callable[[Response | RequestFailure], None]
 
 
 class State:
@@ -73,12 +73,12 @@ class State:
             self.effects.append(StorageFailed(reason=reason))
 
 
-def _read(event: Answered) -> Answer | Refusal:
+def _read(event: Answered) -> Response | RequestFailure:
     if event.status is not Outcome.DONE:
         message = event.body.get("message")
         reason = f"etcd: {message:.200}" if isinstance(message, str) else "etcd does not answer"
-        return Refusal(reason=reason, is_definite=event.status is Outcome.REFUSED)
+        return RequestFailure(reason=reason, is_definite=event.status is Outcome.REFUSED)
     try:
-        return read_answer(event.body)
+        return parse_response(event.body)
     except MalformedError as error:
-        return Refusal(reason=f"etcd's answer is not understood: {error}", is_definite=False)
+        return RequestFailure(reason=f"etcd's answer is not understood: {error}", is_definite=False)

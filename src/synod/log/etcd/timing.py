@@ -5,7 +5,7 @@ from typing import Final
 
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 
-LOOK_USEC: Final = Usec(500 * USEC_PER_MSEC)
+POLL_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """Interval between polls of etcd while no caller waits; a loss of the quorum shows after two polls."""
 
 MARK_USEC: Final = Usec(500 * USEC_PER_MSEC)
@@ -29,7 +29,7 @@ RETRY_USEC: Final = Usec(100 * USEC_PER_MSEC)
 leases are running out while etcd elects one.
 """
 
-LOOK_TIMEOUT_USEC: Final = Usec(500 * USEC_PER_MSEC)
+POLL_TIMEOUT_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """Timeout of a poll: the next member of etcd is then tried, before a leader has to resign."""
 
 TIMEOUT_USEC: Final = Usec(5 * USEC_PER_SEC)

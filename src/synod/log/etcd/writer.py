@@ -12,8 +12,8 @@ from synod.log.etcd.election import Election
 from synod.log.etcd.keys import Batch, Proposal, encode_value
 from synod.log.etcd.reader import Reader
 from synod.log.etcd.requests import TXN, is_created_at, put, txn
-from synod.log.etcd.responses import Answer
-from synod.log.etcd.state import Refusal, State
+from synod.log.etcd.responses import Response
+from synod.log.etcd.state import RequestFailure, State
 from synod.log.protocol.effects import Committed, Install, ProposalRejected
 from synod.log.protocol.entries import ReqId
 from synod.log.protocol.events import Propose
@@ -77,16 +77,16 @@ class Writer:
         entries = tuple(Proposal(req=one.req, payload=one.payload) for one in batch)
         value = encode_value(Batch(term=self._election.term, entries=entries))
 
-        def answered(answer: Answer | Refusal) -> None:
+        def answered(response: Response | RequestFailure) -> None:
             self._is_writing = False
-            if isinstance(answer, Refusal):
-                self._give_up([entry.req for entry in entries], answer)
+            if isinstance(response, RequestFailure):
+                self._give_up([entry.req for entry in entries], response)
             self._write()
 
-        question = txn(put(name, value), put(state.keys.newest), when=(is_created_at(name, 0),))
-        state.ask(TXN, question, answered)
+        request = txn(put(name, value), put(state.keys.newest), when=(is_created_at(name, 0),))
+        state.ask(TXN, request, answered)
 
-    def _give_up(self, reqs: list[ReqId], refusal: Refusal) -> None:
+    def _give_up(self, reqs: list[ReqId], refusal: RequestFailure) -> None:
         """Reject what was sent, and what waited behind it: their owners repeat them, in this order."""
         behind = [event.req for event in self._waiting]
         self._waiting.clear()
@@ -105,7 +105,7 @@ class Writer:
                     waiting = [one.req for one in self._waiting]
                     reason = "a snapshot has taken the place of the entries, perhaps of this one"
                     sent = [req for req in self._open if req not in waiting]
-                    self._give_up(sent, Refusal(reason=reason, is_definite=False))
+                    self._give_up(sent, RequestFailure(reason=reason, is_definite=False))
 
     def _reject(self, req: ReqId, reason: str, *, is_definite: bool) -> None:
         self._state.effects.append(ProposalRejected(req=req, reason=reason, definite=is_definite))

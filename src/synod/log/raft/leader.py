@@ -124,7 +124,7 @@ class Leadership:
             del self._round_sent[number]
         return self._barriers.passed(answered) if state.commit >= self._first_index else []
 
-    def say_goodbye(self) -> bool:
+    def is_removal_known(self) -> bool:
         """Return whether the removal or demotion of this node is committed, and a majority knows that.
 
         Who does not know it may need this node's vote, which may not be there any more.

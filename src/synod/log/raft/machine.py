@@ -379,7 +379,7 @@ class Raft:
         self._clients.release(leading)
         leading.replication.broadcast()
         leading.forget_removed()
-        if leading.say_goodbye():
+        if leading.is_removal_known():
             leading.retire()
             self._state.become_follower(self._state.term, None)
             self._settle_leadership()

@@ -73,7 +73,7 @@ AnswerT = TypeVar("AnswerT")
 Change = tuple[Operation, NodeName]
 
 
-class Questions(Generic[KeyT, AnswerT]):
+class PendingRequests(Generic[KeyT, AnswerT]):
     """Pending requests of one kind, by the key that their response will carry."""
 
     def __init__(self, late: Callable[[KeyT], SynodError]) -> None:
@@ -138,7 +138,7 @@ class Questions(Generic[KeyT, AnswerT]):
             self._arm(loop, min(waiting))
 
 
-class Numbers:
+class RequestNumbers:
     """Allocates the request numbers of one member's appends, from 1."""
 
     def __init__(self) -> None:
@@ -184,16 +184,16 @@ class Driver:
         self._name = name
         self._boot = boot
         self._tokens = count(1)
-        self._numbers = Numbers()
+        self._numbers = RequestNumbers()
         self._host = Host[Event, Effect](core, self._perform, Tick())
         self._news: list[Event] = []
         self._history = History()
         self._last = BEGINNING
         self._has_failed = False
-        self._appends = Questions[ReqId, Position](_late_append)
-        self._barriers = Questions[int, Position](_late_barrier)
-        self._changes = Questions[Change, Configuration](_late_change)
-        self._transfers = Questions[NodeName, None](_late_transfer)
+        self._appends = PendingRequests[ReqId, Position](_late_append)
+        self._barriers = PendingRequests[int, Position](_late_barrier)
+        self._changes = PendingRequests[Change, Configuration](_late_change)
+        self._transfers = PendingRequests[NodeName, None](_late_transfer)
 
     def start(self) -> None:
         """Take part from now on."""

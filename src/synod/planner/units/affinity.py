@@ -45,13 +45,13 @@ class Affinities:
                 elif other.is_due and _is_to_be_placed(other, placed):
                     yield from self._look_ahead(other, node, key, one)
 
-    def _look_ahead(self, other: Row, node: NodeName, key: str, request: Affinity) -> Iterator[Reason]:
+    def _look_ahead(self, other: Row, node: NodeName, key: str, affinity: Affinity) -> Iterator[Reason]:
         """Yield the penalties for a node on which the affinity of an unplaced unit could not be met."""
         spots = self._find_spots(other)
         if key == "PreferWith" and spots and node not in spots:
-            yield Reason(-request.score, f"{other.unit} may not run there and has {key}={request}")
+            yield Reason(-affinity.score, f"{other.unit} may not run there and has {key}={affinity}")
         elif key == "PreferApart" and spots == [node]:
-            yield Reason(-request.score, f"{other.unit} may run nowhere else and has {key}={request}")
+            yield Reason(-affinity.score, f"{other.unit} may run nowhere else and has {key}={affinity}")
 
     def _find_spots(self, row: Row) -> list[NodeName]:
         """List the nodes on which a unit may run, whatever runs where."""

@@ -13,7 +13,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Node, Spread, Strategy
 from synod.planner.core.search import Block
-from synod.planner.units.constraints import Placed, mainstays
+from synod.planner.units.constraints import Placed, required_partners
 from synod.planner.units.move_check import stranded
 from synod.planner.units.score_tables import ScoreTables
 
@@ -77,7 +77,7 @@ def blocks(
     """
     edges, spec = state.edges, row.spec
     found = [_block(state, score_tables, row, "", placed)]
-    fixed = mainstays(state, spec) if spec is not None else {}
+    fixed = required_partners(state, spec) if spec is not None else {}
     for other in rows:
         theirs, places = other.spec, placed.get(other.unit, ())
         if spec is None or theirs is None or other is row or len(places) != 1 or theirs.instances != 1:
@@ -97,7 +97,7 @@ def _block(state: ClusterState, score_tables: ScoreTables, row: Row, node: str, 
         leaves=[row.unit],
         wants={use.attribute: use.amount for use in uses},
         scores={name: score for name, score in score_tables.ask(row, placed).items() if score > -INFINITY},
-        enemies=set(score_tables.foes(row)),
+        enemies=set(score_tables.separated_units(row)),
         node=node,
         cost=int(any(not grant.is_revoked for grant in row.grants.values())),
     )

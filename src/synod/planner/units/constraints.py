@@ -202,10 +202,10 @@ def makes_room(state: ClusterState, weaker: UnitSpec, spec: UnitSpec) -> bool:
     is_fixed = not weaker.is_managed or (known is not None and (known.is_frozen or known.is_left_alone))
     if weaker.priority >= spec.priority or is_fixed:
         return False
-    return weaker.unit not in mainstays(state, spec)
+    return weaker.unit not in required_partners(state, spec)
 
 
-def mainstays(state: ClusterState, spec: UnitSpec) -> dict[UnitName, None]:
+def required_partners(state: ClusterState, spec: UnitSpec) -> dict[UnitName, None]:
     """List the units without which the node that one goes to would be none for it any more.
 
     Those are the ones that it has to be with, and what those of them need that run everywhere: these have no

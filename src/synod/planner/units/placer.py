@@ -135,7 +135,7 @@ class Placer:
     def refusals(self, row: Row) -> dict[NodeName, str]:
         """Say for each node why it may not run one more instance; empty where it may, or room is made."""
         found = {
-            name: next((one.text for one in self._words(row, name).obstacles if one.yielding is None), "")
+            name: next((one.text for one in self._score(row, name).obstacles if one.yielding is None), "")
             for name in self._nodes
         }
         if all(found.values()):
@@ -178,13 +178,13 @@ class Placer:
 
         Where no node is open, followers are heard on those that units of lower priority would leave.
         """
-        table = {name: self._words(row, name) for name in self._nodes}
+        table = {name: self._score(row, name) for name in self._nodes}
         is_open = any(score.is_open for score in table.values())
         item = self._item(row, {
             name: number(score) if is_open or not score.can_be_cleared else score.preferences
             for name, score in table.items()
         })  # fmt: skip
-        voices = self._voices(item, row, self.placed)
+        voices = self._add_followers(item, row, self.placed)
         for colocation in item.followed:
             heed(item, colocation)
         for colocation, follower, along in voices:
@@ -198,8 +198,8 @@ class Placer:
         self._draft.dissolve()
         return table
 
-    def _words(self, row: Row, node: NodeName, along: tuple[UnitName, ...] = ()) -> Score:
-        found = self._score_tables.words(row, node, self.placed, along)
+    def _score(self, row: Row, node: NodeName, along: tuple[UnitName, ...] = ()) -> Score:
+        found = self._score_tables.score(row, node, self.placed, along)
         if node in self.placed.get(row.unit, ()):
             return found
         more = shortages(self._state, self._draft, row, node, self.sized, self.placed)
@@ -215,7 +215,7 @@ class Placer:
         return {**found, **dict.fromkeys(full, -INFINITY)} if full else found
 
     def _add(self, score: Score, follower: Row, node: NodeName, along: tuple[UnitName, ...]) -> Score:
-        found = self._words(follower, node, along)
+        found = self._score(follower, node, along)
         more = (Reason(one.points, f"{follower.unit} goes with it: {one.text}") for one in found.reasons)
         return Score((*score.reasons, *more))
 
@@ -223,10 +223,10 @@ class Placer:
         """Return one more instance, with its followers if there is something to decide."""
         item = self._item(row, self._numbers(row, placed))
         if self._draft.has_choice(item.table) and not self._draft.tables.has_one(item.table):
-            self._voices(item, row, placed)
+            self._add_followers(item, row, placed)
         return item
 
-    def _voices(self, item: Primitive, row: Row, placed: Placed) -> list[_Voice]:
+    def _add_followers(self, item: Primitive, row: Row, placed: Placed) -> list[_Voice]:
         """Enter the followers of a unit, and theirs in turn; each has one say."""
         found: list[_Voice] = []
         heads = {row.unit: item}

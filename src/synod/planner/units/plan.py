@@ -111,9 +111,9 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
     for unit in list(found):
         spec = rows[unit].spec if unit in rows else None
         separated = spec.separate_from if spec is not None else ()
-        foes = (*edges.separated_from.get(unit, ()), *separated)
-        near |= dict.fromkeys(foes)
-        for name in (*edges.followed_by.get(unit, ()), *foes):
+        separated_units = (*edges.separated_from.get(unit, ()), *separated)
+        near |= dict.fromkeys(separated_units)
+        for name in (*edges.followed_by.get(unit, ()), *separated_units):
             row = rows.get(name)
             if row is None or row.spec is None or not row.is_due:
                 continue
@@ -274,8 +274,8 @@ class _Draft:
 
     def _stronger(self, spec: UnitSpec) -> list[UnitName]:
         """List the units for which one would have to make room, the most important first."""
-        foes = (*spec.separate_from, *self._state.edges.separated_from.get(spec.unit, ()))
-        names = (*foes, *self._claimants(spec))
+        separated_units = (*spec.separate_from, *self._state.edges.separated_from.get(spec.unit, ()))
+        names = (*separated_units, *self._claimants(spec))
         if not names:
             return []
         rows = [self._state.rows[name] for name in dict.fromkeys(names) if name in self._state.rows]

@@ -41,7 +41,7 @@ class ScoreTables:
             return dict.fromkeys(nodes, -INFINITY)
         few = self._confines(row, spec, placed, along)
         asked = self._special(row, spec, placed, along) if few is None else few
-        odd: dict[str, int] = {name: number(self.words(row, name, placed, along)) for name in asked}
+        odd: dict[str, int] = {name: number(self.score(row, name, placed, along)) for name in asked}
         if few is not None:
             return make(("few", *odd.items()), (), lambda: {**dict.fromkeys(nodes, -INFINITY), **odd})
         plain = make(
@@ -49,16 +49,16 @@ class ScoreTables:
         )
         return make(("odd", *odd.items()), (plain,), lambda: {**plain, **odd}) if odd else plain
 
-    def words(self, row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...] = ()) -> Score:
-        """Return what a unit says of one node, with its reasons."""
+    def score(self, row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...] = ()) -> Score:
+        """Return the score of one node for a unit, with its reasons."""
         placed = _suppose(row, node, placed, along)
         found = reasons(self._state, row, self._state.nodes[node], placed)
-        foes = self.foes(row)
-        takers = (name for name in self.kept.get(node, ()) if name in foes)
+        separated_units = self.separated_units(row)
+        takers = (name for name in self.kept.get(node, ()) if name in separated_units)
         room = (Reason(-INFINITY, f"others make room there for {name}") for name in takers)
         return Score((*found, *room, *self._affinities.reasons(row, node, placed)))
 
-    def foes(self, row: Row) -> tuple[UnitName, ...]:
+    def separated_units(self, row: Row) -> tuple[UnitName, ...]:
         """List the units that a unit may not meet, whoever of the two says so."""
         own = row.spec.separate_from if row.spec is not None else ()
         return (*own, *self._state.edges.separated_from.get(row.unit, ()))
@@ -88,10 +88,10 @@ class ScoreTables:
         """List the nodes of which there can be more to say than what follows from the annotation."""
         is_same = self._state.specs.is_same
         same = [text for text in dict.fromkeys(row.reports.values()) if is_same(text, spec)]
-        foes = self.foes(row)
-        if any(name in along for name in foes):
+        separated_units = self.separated_units(row)
+        if any(name in along for name in separated_units):
             return self._nodes
-        taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *foes))
+        taken = chain.from_iterable(placed.get(name, ()) for name in (row.unit, *separated_units))
         special = dict.fromkeys((*row.fail_counts, *row.homes.values(), row.awaited, *taken, *self.kept))
         if self._affinities.concern(row):
             special |= dict.fromkeys(name for name in self._nodes if any(

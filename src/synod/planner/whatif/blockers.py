@@ -21,10 +21,10 @@ from synod.model.tickets import Ticket
 from synod.model.transaction import holder
 from synod.planner.units.constraints import awaited, is_at, makes_room
 from synod.planner.units.placer import Placer
-from synod.planner.whatif import remedies
-from synod.planner.whatif.remedies import Effort, Remedy
+from synod.planner.whatif import suggestions
+from synod.planner.whatif.suggestions import Effort, Suggestion
 
-Ways = tuple[Remedy, ...]
+Ways = tuple[Suggestion, ...]
 """What would do away with one obstacle, each by itself; empty when nothing does."""
 
 
@@ -35,18 +35,21 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
         yield ()
     elif row.spec is None:
         first = {text: node for node, text in sorted(row.reports.items(), reverse=True)}
-        yield tuple(remedies.adopt(unit, node) for node in sorted(first.values()))
+        yield tuple(suggestions.adopt(unit, node) for node in sorted(first.values()))
     else:
         if not is_asked_for(state, row):
-            yield (remedies.ask_for(row),)
+            yield (suggestions.ask_for(row),)
         for name in row.lacks:
             ticket = state.tickets.get(name, Ticket())
-            yield from ((remedies.speak_of(name, verb),) for verb in ticket.wanting)
+            yield from ((suggestions.set_ticket(name, verb),) for verb in ticket.wanting)
         held = [state.nodes[grant.node] for grant in row.grants.values()]
         missing = sorted(node.name for node in held if node.state is not NodeState.ONLINE)
         if missing and len(held) >= (adoption.limit(row, state.nodes, state.specs) or 0):
             nodes = [state.nodes[name] for name in missing]
-            yield (*map(remedies.bring_back, nodes), *(remedies.prove_off(node, unit) for node in nodes))
+            yield (
+                *map(suggestions.bring_back, nodes),
+                *(suggestions.prove_off(node, unit) for node in nodes),
+            )
 
 
 def is_asked_for(state: ClusterState, row: Row) -> bool:
@@ -69,11 +72,11 @@ def on_node(
         yield _moves(row, name, f"{unit} was moved to {row.pin}")
     home = awaited(state, row)
     if home not in (None, name):
-        yield (remedies.ask_for(row), *_moves(row, name, f"{unit} waits for {home}, which was shut down"))
+        yield (suggestions.ask_for(row), *_moves(row, name, f"{unit} waits for {home}, which was shut down"))
     is_next = node.state in (NodeState.LEAVING, NodeState.FENCED)  # its next incarnation is another try
     if row.is_given_up_on(name) and not is_next:
         # A start that is asked for forgets failures; of what runs somewhere it changes nothing.
-        again = (remedies.ask_for(row),) if not row.grants or not is_asked_for(state, row) else ()
+        again = (suggestions.ask_for(row),) if not row.grants or not is_asked_for(state, row) else ()
         yield (*again, *_moves(row, name, f"{unit} failed too often on {name}"))
     yield from _partners(state, row, name, (*path, unit))
     yield from _room(state, row, spec, name)
@@ -91,10 +94,10 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
     yield from _annotation(spec, node)
     if not state.specs.is_same(row.reports.get(name, ""), spec):
         what = "has another annotation of" if name in row.reports else "has no annotated"
-        yield (remedies.install(unit, name, f"{name} {what} {unit}"),)
+        yield (suggestions.install(unit, name, f"{name} {what} {unit}"),)
 
 
-def at_home(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Ways]:
+def placed_elsewhere(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Ways]:
     """Yield what keeps a unit from coming by itself: all its instances run elsewhere, and stay there."""
     row = state.rows[unit]
     online = [name for name, node in state.nodes.items() if node.state is NodeState.ONLINE]
@@ -107,17 +110,19 @@ def at_home(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Way
     ways = [way for other in (row, *leaders) for way in _moves(other, node, text)]
     more = f"Instances= of {unit} were {most + 1}"
     yield tuple(ways) or (
-        remedies.annotate(unit, f"Instances={most}", lambda spec: replace(spec, instances=most + 1), more),
+        suggestions.annotate(
+            unit, f"Instances={most}", lambda spec: replace(spec, instances=most + 1), more
+        ),
     )
 
 
 def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
     """Yield what keeps units off a node, whatever they are."""
     if node.state is not NodeState.ONLINE:
-        yield (remedies.bring_back(node),)
+        yield (suggestions.bring_back(node),)
     stays = row.is_left_alone and row.grant_on(node.name) is not None
     if node.is_drained and spec.is_exclusive and not stays:
-        yield (remedies.undrain(node.name),)
+        yield (suggestions.undrain(node.name),)
     if node.role is RequestedRole.WITNESS:
         yield ()
 
@@ -127,7 +132,7 @@ def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
     unit, name = spec.unit, node.name
     if spec.nodes and name not in spec.nodes:
         yield (
-            remedies.annotate(
+            suggestions.annotate(
                 unit,
                 f"Nodes={' '.join(spec.nodes)}",
                 lambda spec: replace(spec, nodes=(*spec.nodes, name)),
@@ -173,40 +178,40 @@ def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iter
     if not spec.needs_room:
         return
     others = [other for other in state.rows.values() if other is not row and other.spec is not None]
-    for request in Placer(state, whereabouts(state, row.unit)).lacks(row, node):
-        is_use = isinstance(request, Use)
+    for lacking in Placer(state, current_placement(state, row.unit)).lacks(row, node):
+        is_use = isinstance(lacking, Use)
         key, field = ("Uses", "uses") if is_use else ("Spread", "spread")
         conflicts = [
             _away(state, other, node) for other in others
             if other.grant_on(node) is not None
-            and any(one.attribute == request.attribute for one in getattr(other.spec, field))
+            and any(one.attribute == lacking.attribute for one in getattr(other.spec, field))
         ]  # fmt: skip
-        yield (_without(row.unit, key, field, request), *conflicts)
+        yield (_without(row.unit, key, field, lacking), *conflicts)
 
 
 def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> Ways:
     """Return what brings a unit nearer to a node that another one has to share with it."""
     obstacles = list(everywhere(state, unit))
     if unit in state.rows:
-        obstacles += [*on_node(state, unit, node, path), *at_home(state, unit, node)]
+        obstacles += [*on_node(state, unit, node, path), *placed_elsewhere(state, unit, node)]
         row = state.rows[unit]
         if not obstacles and row.is_per_node:
-            return (remedies.ask_for(row),)  # it is down on that node alone
+            return (suggestions.ask_for(row),)  # it is down on that node alone
     return obstacles[0] if obstacles and all(obstacles) else ()
 
 
-def _away(state: ClusterState, row: Row, node: NodeName) -> Remedy:
+def _away(state: ClusterState, row: Row, node: NodeName) -> Suggestion:
     """Return what takes a unit off a node: a move if there is another place, else its end."""
     priority = row.spec.priority if row.spec is not None else 0
     text = f"{row.unit} (Priority={priority}) is on {node}"
-    placer = Placer(state, whereabouts(state, row.unit))
+    placer = Placer(state, current_placement(state, row.unit))
     others = {name: score for name, score in placer.weigh(row).items() if name != node and score.is_open}
     target = placer.choose({name: score.preferences for name, score in others.items()})
     ways = _moves(row, target, text, Effort.MOVE) if target is not None else ()
-    return ways[0] if ways else remedies.stop(row, text)
+    return ways[0] if ways else suggestions.stop(row, text)
 
 
-def whereabouts(state: ClusterState, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
+def current_placement(state: ClusterState, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
     """Say where all units are placed, one of them nowhere."""
     found = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
     return found | {unit: ()}
@@ -215,14 +220,14 @@ def whereabouts(state: ClusterState, unit: UnitName) -> dict[UnitName, tuple[Nod
 def _moves(row: Row, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Ways:
     """Return the move of a unit to a node; of several instances none can be moved."""
     is_single = row.spec is not None and row.spec.instances == 1
-    return (remedies.move(row.unit, node, text, effort),) if is_single else ()
+    return (suggestions.move(row.unit, node, text, effort),) if is_single else ()
 
 
-def _without(unit: UnitName, key: str, field: str, item: object) -> Remedy:
+def _without(unit: UnitName, key: str, field: str, item: object) -> Suggestion:
     """Return the loss of one word of an annotation."""
 
     def edit(spec: UnitSpec) -> UnitSpec:
         changes: dict[str, Any] = {field: tuple(one for one in getattr(spec, field) if one != item)}
         return replace(spec, **changes)
 
-    return remedies.annotate(unit, f"{key}={item}", edit)
+    return suggestions.annotate(unit, f"{key}={item}", edit)

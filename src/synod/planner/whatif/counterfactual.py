@@ -25,15 +25,15 @@ from synod.model.state import ClusterState
 from synod.planner.units.placer import Placer
 from synod.planner.whatif.blockers import (
     Ways,
-    at_home,
     by_itself,
+    current_placement,
     everywhere,
     is_asked_for,
     on_node,
-    whereabouts,
+    placed_elsewhere,
 )
 from synod.planner.whatif.dry_run import DryRun, say, settle
-from synod.planner.whatif.remedies import Remedy
+from synod.planner.whatif.suggestions import Suggestion
 
 GUESSES_MAX: Final = 30
 """Plans of the whole cluster that the first answer may cost, however large it is. Most take two or three."""
@@ -46,7 +46,7 @@ SITES_MAX: Final = 8
 as good as another, and each would be tried before any two.
 """
 
-Chosen = tuple[Remedy, ...]
+Chosen = tuple[Suggestion, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +54,7 @@ class Counterfactual:
     """Where a unit would run, and what would have to be otherwise; nothing, where it runs or is about to."""
 
     node: NodeName
-    remedies: Chosen
+    suggestions: Chosen
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +80,7 @@ class _Search:
         self._unit = unit
         self._sites = sites
         self._tried: dict[Chosen, None] = {}
-        self._known: dict[Remedy, int] = {}
+        self._known: dict[Suggestion, int] = {}
         """All that would lift something in the way, numbered as it was found. It is done in this order: who
         moves a unit to a node has to let it run there first.
         """
@@ -99,8 +99,8 @@ class _Search:
             if stuck is None:
                 return self._found(state, chosen)
             size, effort = _cost(chosen)
-            for number, more, remedy in self._next(state, stuck):
-                longer = self._note((*chosen, remedy))
+            for number, more, suggestion in self._next(state, stuck):
+                longer = self._note((*chosen, suggestion))
                 heappush(queue, (size + number, effort + more, next(turns), longer))
         return None
 
@@ -109,9 +109,9 @@ class _Search:
         state = self._dry_run.state
         trials = min(TRIALS_MAX, ROWS_MAX // max(len(state.rows) * len(state.nodes), 1))
         for chosen in self._sets():
-            if found is not None and len(chosen) > len(found.remedies):
+            if found is not None and len(chosen) > len(found.suggestions):
                 break
-            if chosen in self._tried or (found is not None and _cost(chosen) >= _cost(found.remedies)):
+            if chosen in self._tried or (found is not None and _cost(chosen) >= _cost(found.suggestions)):
                 continue
             if len(self._tried) >= max(trials, GUESSES_MAX):
                 return Answer(found=found, is_proved=False)
@@ -125,7 +125,7 @@ class _Search:
         known, needs = list(self._known), dict.fromkeys(self._needs())
         for size in range(len(self._known) + 1):
             for need in needs:
-                others = [remedy for remedy in known if remedy not in need]
+                others = [suggestion for suggestion in known if suggestion not in need]
                 for more in combinations(others, size - len(need)) if size >= len(need) else ():
                     yield self._note((*need, *more))
 
@@ -139,13 +139,13 @@ class _Search:
         for name in self._sites:
             obstacles = list(by_itself(state, self._unit, name))
             if all(obstacles):
-                yield self._note(remedy for (remedy,) in obstacles)
+                yield self._note(suggestion for (suggestion,) in obstacles)
 
-    def _note(self, remedies: Iterable[Remedy]) -> Chosen:
+    def _note(self, suggestions: Iterable[Suggestion]) -> Chosen:
         """Keep changes in mind, and return them in the order in which they are made."""
-        changes = dict.fromkeys(remedies)
-        for remedy in changes:
-            self._known.setdefault(remedy, len(self._known))
+        changes = dict.fromkeys(suggestions)
+        for suggestion in changes:
+            self._known.setdefault(suggestion, len(self._known))
         return tuple(sorted(changes, key=self._known.__getitem__))
 
     def _attempt(self, chosen: Chosen) -> ClusterState | None:
@@ -153,15 +153,15 @@ class _Search:
         return attempt(self._dry_run, chosen)
 
     def _found(self, state: ClusterState, chosen: Chosen) -> Counterfactual:
-        return Counterfactual(node=_places(state, self._unit, self._sites)[0], remedies=chosen)
+        return Counterfactual(node=_places(state, self._unit, self._sites)[0], suggestions=chosen)
 
-    def _next(self, state: ClusterState, unit: UnitName) -> Iterator[tuple[int, int, Remedy]]:
+    def _next(self, state: ClusterState, unit: UnitName) -> Iterator[tuple[int, int, Suggestion]]:
         """Yield what removes one obstacle on each site, with the least number and effort of all it takes."""
         row, general = state.rows.get(unit), list(everywhere(state, unit))
         if row is None or not all(general):
             return
         before = self._dry_run.state.rows[unit]
-        table = Placer(state, whereabouts(state, unit)).weigh(row)
+        table = Placer(state, current_placement(state, unit)).weigh(row)
         found: list[tuple[bool, int, int, list[Ways]]] = []
         for name in sorted(
             self._sites if unit == self._unit else _present(state),
@@ -169,22 +169,22 @@ class _Search:
         ):
             obstacles = [*general, *on_node(state, unit, name)]
             if before.grants or not obstacles:  # what ran before anything was changed has to be sent
-                obstacles += at_home(state, unit, name)
+                obstacles += placed_elsewhere(state, unit, name)
             if obstacles:
                 found.append((not all(obstacles), *_least(filter(None, obstacles)), obstacles))
         for is_unsatisfiable, _, _, obstacles in sorted(found, key=lambda one: one[:3])[:SITES_MAX]:
-            self._note(remedy for ways in obstacles for remedy in ways)
+            self._note(suggestion for ways in obstacles for suggestion in ways)
             first, *others = obstacles
-            for remedy in first if not is_unsatisfiable else ():
-                number, effort = _least(ways for ways in others if remedy not in ways)
-                yield number + 1, effort + remedy.effort, remedy
+            for suggestion in first if not is_unsatisfiable else ():
+                number, effort = _least(ways for ways in others if suggestion not in ways)
+                yield number + 1, effort + suggestion.effort, suggestion
 
 
-def attempt(dry_run: DryRun, remedies: Iterable[Remedy]) -> ClusterState | None:
+def attempt(dry_run: DryRun, suggestions: Iterable[Suggestion]) -> ClusterState | None:
     """Return what the cluster comes to with these changes; None if one is refused, or it never rests."""
     state = dry_run.copy()
-    for remedy in remedies:
-        if any(say(state, command).refusal for command in remedy.commands(state)):
+    for suggestion in suggestions:
+        if any(say(state, command).refusal for command in suggestion.commands(state)):
             return None
     return state if settle(state) else None
 
@@ -233,14 +233,14 @@ def _places(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> l
 
 def _cost(chosen: Chosen) -> tuple[int, int]:
     """Return how many changes these are, and what effort."""
-    return len(chosen), sum(remedy.effort for remedy in chosen)
+    return len(chosen), sum(suggestion.effort for suggestion in chosen)
 
 
 def _least(obstacles: Iterable[Ways]) -> tuple[int, int]:
-    """Return how many remedies it takes at least, and what effort: one for each that shares none."""
-    number, effort, seen = 0, 0, dict[Remedy, None]()
+    """Return a lower bound of the changes and their effort: one for each blocker that shares none."""
+    number, effort, seen = 0, 0, dict[Suggestion, None]()
     for ways in obstacles:
-        if not any(remedy in seen for remedy in ways):
-            number, effort = number + 1, effort + min(remedy.effort for remedy in ways)
+        if not any(suggestion in seen for suggestion in ways):
+            number, effort = number + 1, effort + min(suggestion.effort for suggestion in ways)
         seen |= dict.fromkeys(ways)
     return number, effort

@@ -42,11 +42,11 @@ def downtimes(
 ) -> dict[UnitName, Span | None]:
     """Reckon for each unit that goes down and comes back."""
     units = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
-    reckoner = _Reckoner(state, units, times)
-    return {unit: reckoner.down(unit) for unit in units}
+    estimator = _Estimator(state, units, times)
+    return {unit: estimator.down(unit) for unit in units}
 
 
-class _Reckoner:
+class _Estimator:
     """What is known of units that go down together; a circle of them is cut where it is entered."""
 
     def __init__(

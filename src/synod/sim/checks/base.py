@@ -266,7 +266,7 @@ class OrderChecker(Checker):
                 # A node that must stop before its watchdog expires waits, like PID 1, for units but not for
                 # their leftover processes.
                 is_left_over = other is machine and unit in self._yielded and is_down(other, name)
-                is_left_over = is_left_over or (other is machine and _has_resisted(machine, name))
+                is_left_over = is_left_over or (other is machine and _has_survived_stop(machine, name))
                 is_excused = is_late or is_left_over or self._is_out_of_reach(machine, unit, other, name)
                 if is_running and not is_excused and self._stands_on(spec, unit):
                     raise ViolationError(
@@ -285,7 +285,7 @@ class OrderChecker(Checker):
         )
 
 
-def _has_resisted(machine: Machine, unit: UnitName) -> bool:
+def _has_survived_stop(machine: Machine, unit: UnitName) -> bool:
     """Whether a unit runs on after its stop job in a shutdown, with which PID 1 goes on as on one node."""
     seen = machine.services.show(unit)
     return machine.is_going_down and seen.active == "active" and seen.job != "stop"

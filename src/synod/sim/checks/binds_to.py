@@ -22,7 +22,7 @@ BOUND_USEC: Final = 9 * USEC_PER_SEC
 
 
 @dataclass(frozen=True, slots=True)
-class _Bond:
+class _Binding:
     """A unit in one boot of a machine, and one of its providers."""
 
     node: NodeName
@@ -37,7 +37,7 @@ class BindsToChecker(Checker):
     def __init__(self, machines: Machines, clock: Clock) -> None:
         self._machines = machines
         self._clock = clock
-        self._orphans: dict[_Bond, int] = {}
+        self._orphans: dict[_Binding, int] = {}
         self._knowing_since: dict[NodeName, int] = {}
         self._stepped_at: dict[NodeName, int] = {}
 
@@ -56,14 +56,14 @@ class BindsToChecker(Checker):
             for unit, spec in machine.specs.items():
                 for provider in spec.binds_to:
                     if changed in (unit, provider):
-                        self._start_check(machine, _Bond(machine.name, machine.boots, unit, provider))
+                        self._check_binding(machine, _Binding(machine.name, machine.boots, unit, provider))
 
-    def _start_check(self, machine: Machine, bond: _Bond) -> None:
-        is_carried = any(is_active(other, bond.provider) for other in self._machines.values())
-        if is_carried or not is_active(machine, bond.unit):
-            self._orphans.pop(bond, None)
+    def _check_binding(self, machine: Machine, binding: _Binding) -> None:
+        is_carried = any(is_active(other, binding.provider) for other in self._machines.values())
+        if is_carried or not is_active(machine, binding.unit):
+            self._orphans.pop(binding, None)
         else:
-            self._orphans.setdefault(bond, self._clock.now)
+            self._orphans.setdefault(binding, self._clock.now)
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Look at the orphans of a node."""
@@ -75,22 +75,22 @@ class BindsToChecker(Checker):
             return
         if stood_still or name not in self._knowing_since:
             self._knowing_since[name] = now
-        for bond, since in list(self._orphans.items()) if self._orphans else ():
-            is_here = bond.node == name and bond.boot == machine.boots
-            if is_here and not self._is_bound(machine, bond):
-                del self._orphans[bond]
+        for binding, since in list(self._orphans.items()) if self._orphans else ():
+            is_here = binding.node == name and binding.boot == machine.boots
+            if is_here and not self._is_bound(machine, binding):
+                del self._orphans[binding]
             elif is_here and max(since, self._knowing_since[name]) + BOUND_USEC < now:
-                self._look(machine, bond)
+                self._require_stop_job(machine, binding)
 
     @staticmethod
-    def _is_bound(machine: Machine, bond: _Bond) -> bool:
+    def _is_bound(machine: Machine, binding: _Binding) -> bool:
         """Whether the annotation still says so; when it says so again later, that alone stops nothing."""
-        spec = machine.specs.get(bond.unit)
-        return spec is not None and bond.provider in spec.binds_to
+        spec = machine.specs.get(binding.unit)
+        return spec is not None and binding.provider in spec.binds_to
 
-    def _look(self, machine: Machine, bond: _Bond) -> None:
+    def _require_stop_job(self, machine: Machine, binding: _Binding) -> None:
         # With a stop job it waits for what is bound to itself, however long that takes.
-        if machine.services.job_of(bond.unit) != "stop":
+        if machine.services.job_of(binding.unit) != "stop":
             raise ViolationError(
-                f"I8 bound: {bond.unit} runs on {bond.node}, {bond.provider} is long gone"
+                f"I8 bound: {binding.unit} runs on {binding.node}, {binding.provider} is long gone"
             )

@@ -31,7 +31,7 @@ from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import GRANT, LEASE
 
 
-class Words:
+class DesiredStateChecker:
     """Checks the changes of desired state in the log against the requests that were made."""
 
     def __init__(self) -> None:
@@ -77,7 +77,7 @@ class GrantChecker(Checker):
         self._applied = 0
         self.state = ClusterState()
         """What the committed entries make, at this moment."""
-        self.words = Words()
+        self.desired_states = DesiredStateChecker()
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
         """Look at what was committed in this step."""
@@ -96,7 +96,7 @@ class GrantChecker(Checker):
                 )
                 rows = [self.state.rows[unit] for unit in change.units if unit in self.state.rows]
                 said = tuple(row.unit for row in rows if row.revision == entry.index)
-                self.words.applied(command, entry.index, said)
+                self.desired_states.applied(command, entry.index, said)
                 for unit in change.units:
                     self._count(unit, is_planned=unit in granted)
 
@@ -170,9 +170,9 @@ class GrantChecker(Checker):
     def _precede(self, command: Command) -> None:
         """Look at what must be true when an entry takes effect."""
         if isinstance(command, Fenced) and command.proof is Proof.LEASE:
-            self._look_at_lease(command)
+            self._check_lease(command)
 
-    def _look_at_lease(self, command: Fenced) -> None:
+    def _check_lease(self, command: Fenced) -> None:
         row, machine = self.state.nodes.get(command.node), self._machines[command.node]
         is_void = row is None or row.boot != command.boot or row.since != command.since
         if is_void or machine.agent is None or machine.boot != command.boot:

@@ -59,9 +59,9 @@ class LeaseChecker(Checker):
         base = self._bases[name] = machine.clock.now - age
         if base not in asked:
             raise ViolationError(f"lease: that of {name} counts from a moment at which it did not ask")
-        self._look_at_answer(name, lease.leader, asked[base])
+        self._check_reply(name, lease.leader, asked[base])
 
-    def _look_at_answer(self, name: NodeName, leader: NodeName | None, since: int) -> None:
+    def _check_reply(self, name: NodeName, leader: NodeName | None, since: int) -> None:
         """Look for somebody who had been elected before the request was sent, after who answered it."""
         term = self._led.get(leader) if leader is not None else None
         if term is None:

@@ -26,7 +26,7 @@ TOUCH_USEC: Final = 500 * USEC_PER_MSEC
 
 
 @dataclass(slots=True)
-class _Peace:
+class _StablePeriod:
     """A time in which one agent has been at work, with a quorum and the same peers."""
 
     agent: Agent
@@ -41,7 +41,7 @@ class SequenceChecker(Checker):
     def __init__(self, machines: Machines, clock: Clock) -> None:
         self._machines = machines
         self._clock = clock
-        self._peace: dict[NodeName, _Peace] = {}
+        self._peace: dict[NodeName, _StablePeriod] = {}
         self._moved_at: dict[tuple[NodeName, UnitName], int] = {}
         self._asked_at: dict[tuple[NodeName, UnitName], int] = {}
         """When the hold of a unit that has yet to stop began to ask."""
@@ -61,7 +61,7 @@ class SequenceChecker(Checker):
         if peace and is_same and is_active and now <= peace.until + STILL_USEC:
             peace.until = now
         else:
-            self._peace[machine.name] = _Peace(agent, frozenset(view.connected), now, now)
+            self._peace[machine.name] = _StablePeriod(agent, frozenset(view.connected), now, now)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
         """Note when an instance ends: others may take it for up for a while."""

@@ -31,7 +31,7 @@ _DRIFT: Final = 100
 """Two clocks differ in speed by less than one in so many."""
 
 
-class Suspect(Protocol):
+class CheckedNode(Protocol):
     """The view that the checker has of a node and its disk."""
 
     name: NodeName
@@ -41,7 +41,7 @@ class Suspect(Protocol):
 
 
 class _Memory:
-    """What the judge remembers of one life of one node."""
+    """What the checker remembers of one life of one node."""
 
     def __init__(self) -> None:
         self.log: list[Entry] = []
@@ -59,10 +59,10 @@ class _Memory:
         """Who voted when a term was begun, for the same reason."""
 
 
-class Judge:
+class SafetyChecker:
     """Watches all nodes of one world."""
 
-    def __init__(self, suspects: dict[NodeName, Suspect]) -> None:
+    def __init__(self, suspects: dict[NodeName, CheckedNode]) -> None:
         self._suspects = suspects
         self._memories: dict[NodeName, _Memory] = {}
         self._leaders: dict[Term, NodeName] = {}
@@ -90,7 +90,7 @@ class Judge:
         """A node crashed: its next life begins."""
         self._memories.pop(name, None)
 
-    def hear(self, suspect: Suspect, event: Event, now: Usec, local: Usec) -> None:
+    def hear(self, suspect: CheckedNode, event: Event, now: Usec, local: Usec) -> None:
         """Note an event just before the node gets it, at the time ``local`` by its own clock."""
         self._now, self._behind = now, now - local
         memory = self._memories.setdefault(suspect.name, _Memory())
@@ -109,7 +109,7 @@ class Judge:
             case _:
                 pass
 
-    def see(self, suspect: Suspect, effects: Sequence[Effect]) -> None:
+    def see(self, suspect: CheckedNode, effects: Sequence[Effect]) -> None:
         """Check everything that the step may have broken."""
         memory = self._memories.setdefault(suspect.name, _Memory())
         self._see_term(suspect, memory)
@@ -120,7 +120,7 @@ class Judge:
 
     # The parts
 
-    def _see_term(self, suspect: Suspect, memory: _Memory) -> None:
+    def _see_term(self, suspect: CheckedNode, memory: _Memory) -> None:
         term = suspect.raft.term
         if term < memory.term:
             raise ViolationError(f"monotone term: {suspect.name} went from {memory.term} to {term}")
@@ -131,7 +131,7 @@ class Judge:
         memory.absent = {one: peer for one, peer in memory.absent.items() if one <= term}
         memory.term = term
 
-    def _see_log(self, suspect: Suspect, memory: _Memory) -> None:
+    def _see_log(self, suspect: CheckedNode, memory: _Memory) -> None:
         entries = self._log_of(suspect)
         same = min(len(entries), len(memory.log))
         while same and entries[same - 1] is not memory.log[same - 1]:
@@ -150,7 +150,7 @@ class Judge:
         memory.log = entries
         self._see_members(suspect, entries)
 
-    def _log_of(self, suspect: Suspect) -> list[Entry]:
+    def _log_of(self, suspect: CheckedNode) -> list[Entry]:
         """Return a node's log as if nothing of it were gone."""
         log = suspect.raft._state.log
         if log.base_index > suspect.disk.base[0]:
@@ -162,7 +162,7 @@ class Judge:
                                  f"{log.base_index} of term {log.base_term}, which was not committed")
         return [*gone, *log.between(Index(1), log.last_index)]
 
-    def _see_members(self, suspect: Suspect, entries: list[Entry]) -> None:
+    def _see_members(self, suspect: CheckedNode, entries: list[Entry]) -> None:
         """Compare the members in effect with the last entry that names them."""
         said = next((entry.configuration for entry in reversed(entries) if entry.configuration), None)
         if said is not None and said.members != suspect.raft.voters + suspect.raft.learners:
@@ -174,7 +174,7 @@ class Judge:
         if self._digests.setdefault(index, digest) != digest:
             raise ViolationError(f"one state: that of {name} after {index} is another than elsewhere")
 
-    def _see_commit(self, suspect: Suspect, memory: _Memory) -> None:
+    def _see_commit(self, suspect: CheckedNode, memory: _Memory) -> None:
         commit = suspect.raft.commit_index
         if commit < memory.commit:
             raise ViolationError(f"monotone commit: {suspect.name} went from {memory.commit} to {commit}")
@@ -189,7 +189,7 @@ class Judge:
                                 f"another {self.committed[position]}")
         memory.commit = commit
 
-    def _see_durable(self, suspect: Suspect, entry: Entry) -> None:
+    def _see_durable(self, suspect: CheckedNode, entry: Entry) -> None:
         voters = suspect.raft.voters
         holders = [name for name in voters if name in self._suspects
                    and self._suspects[name].disk.holds(entry.index, entry.term)]
@@ -197,7 +197,7 @@ class Judge:
             raise ViolationError(f"durability: {suspect.name} committed {entry} of {voters}, "
                                  f"on disk at {holders}")
 
-    def _see_effect(self, suspect: Suspect, memory: _Memory, effect: Effect) -> None:
+    def _see_effect(self, suspect: CheckedNode, memory: _Memory, effect: Effect) -> None:
         match effect:
             case RoleChanged(role=Role.LEADER, term=term, confirmed_at=confirmed_at):
                 self._see_leader(suspect, memory, term)
@@ -234,7 +234,7 @@ class Judge:
                 raise ViolationError(f"quiet: term {term} was confirmed for {asked_at}, "
                                      f"term {late[0]} counts from {self._quiet[late[0]]}")
 
-    def _see_leader(self, suspect: Suspect, memory: _Memory, term: Term) -> None:
+    def _see_leader(self, suspect: CheckedNode, memory: _Memory, term: Term) -> None:
         if self._leaders.setdefault(term, suspect.name) != suspect.name:
             raise ViolationError(f"election safety: {self._leaders[term]} and {suspect.name} "
                                  f"lead in term {term}")
@@ -249,7 +249,7 @@ class Judge:
                 raise ViolationError(f"leader completeness: {suspect.name} leads term {term} "
                                      f"without {entry}")
 
-    def _see_message(self, suspect: Suspect, memory: _Memory, peer: NodeName, message: object) -> None:
+    def _see_message(self, suspect: CheckedNode, memory: _Memory, peer: NodeName, message: object) -> None:
         match message:
             case VoteReply(granted=True, term=term):
                 self._see_vote(suspect, term, peer)
@@ -269,7 +269,7 @@ class Judge:
                 if term > suspect.disk.hard_state.term:
                     raise ViolationError(f"answered in term {term} before it was durable: {suspect.name}")
 
-    def _see_vote(self, suspect: Suspect, term: Term, candidate: NodeName) -> None:
+    def _see_vote(self, suspect: CheckedNode, term: Term, candidate: NodeName) -> None:
         if self._votes.setdefault((suspect.name, term), candidate) != candidate:
             raise ViolationError(f"one vote per term: {suspect.name} in term {term} for "
                             f"{self._votes[suspect.name, term]} and {candidate}")
@@ -277,7 +277,7 @@ class Judge:
         if hard.term < term or (hard.term == term and hard.vote != candidate):
             raise ViolationError(f"voted before durable: {suspect.name} in term {term}, on disk {hard}")
 
-    def _see_stream(self, suspect: Suspect, memory: _Memory,
+    def _see_stream(self, suspect: CheckedNode, memory: _Memory,
                     effect: Committed | ViewChange | Install) -> None:
         if effect.index <= memory.emitted:
             raise ViolationError(f"order: {suspect.name} emitted {effect.index} after {memory.emitted}")

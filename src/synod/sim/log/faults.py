@@ -94,7 +94,7 @@ def _power(world: SeededWorld, host: Host, fault: Fault) -> None:
     world.lose_power(host)
 
 
-def _doom(world: SeededWorld, host: Host, fault: Fault) -> None:
+def _schedule_crash(world: SeededWorld, host: Host, fault: Fault) -> None:
     world.places[host.name].is_crash_due = True
 
 
@@ -190,7 +190,7 @@ _INJECTORS: Final[dict[str, tuple[_Injector, int]]] = {
     "change": (_change, 8),
     "transfer": (_transfer, 3),
     "power": (_power, 3),
-    "doom": (_doom, 3),
+    "doom": (_schedule_crash, 3),
     "blackout": (_blackout, 1),
     "fence": (_fence, 3),
     "freeze": (_freeze, 3),
@@ -203,5 +203,5 @@ _INJECTORS: Final[dict[str, tuple[_Injector, int]]] = {
     "heal": (_heal, 9),
     "weather": (_fault_rates, 2),
 }
-BAG: Final = tuple(name for name, (_, weight) in _INJECTORS.items() for _ in range(weight))
+WEIGHTED_NAMES: Final = tuple(name for name, (_, weight) in _INJECTORS.items() for _ in range(weight))
 """Each name as often as it is to be drawn."""

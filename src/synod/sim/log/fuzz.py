@@ -19,7 +19,7 @@ from synod.sim.core.schedules import choose, name_fuzz_run
 from synod.sim.core.violation import ViolationError
 from synod.sim.log import repairs
 from synod.sim.log.clients import KEYS
-from synod.sim.log.faults import BAG, Fault, do, set_fault_rates
+from synod.sim.log.faults import WEIGHTED_NAMES, Fault, do, set_fault_rates
 from synod.sim.log.host import Host
 from synod.sim.log.seeded import SeededWorld
 
@@ -51,7 +51,7 @@ class FuzzRun:
         """Say in a few words how it went."""
         world = self.world
         known = sum(operation.ended is not None for operation in world.recorder.operations)
-        return (f"{world.now / USEC_PER_SEC:.3f} s, {len(world.judge.committed)} entries, "
+        return (f"{world.now / USEC_PER_SEC:.3f} s, {len(world.checker.committed)} entries, "
                 f"{known} of {len(world.recorder.operations)} operations answered")
 
 
@@ -63,7 +63,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
     world = SeededWorld(names[:voters], names[voters:], seed)
     set_fault_rates(world, rng.below(1000))
     nodes, pause_usec = list(world.hosts), rng.pick(_PAUSES_USEC)
-    faults = [Fault(after_usec=rng.below(pause_usec), name=rng.pick(BAG), node=rng.pick(nodes),
+    faults = [Fault(after_usec=rng.below(pause_usec), name=rng.pick(WEIGHTED_NAMES), node=rng.pick(nodes),
                   other=rng.pick(nodes), amount=rng.below(1000)) for _ in range(FAULTS)]
     return FuzzRun(world, faults, kept)
 
@@ -123,7 +123,7 @@ def _leader(world: SeededWorld) -> Host:
 def _agree(world: SeededWorld) -> None:
     """Require that all members hold the same, and read it."""
     world.run(500 * USEC_PER_MSEC)
-    leader, committed = _leader(world), Index(len(world.judge.committed))
+    leader, committed = _leader(world), Index(len(world.checker.committed))
     for name in leader.raft.voters + leader.raft.learners:
         member = world.hosts[name]
         assert member.raft.commit_index == leader.raft.commit_index == committed, (
@@ -165,7 +165,7 @@ def _explain(world: SeededWorld) -> None:
 def _order_by_log(world: SeededWorld) -> list[Operation]:
     """Return what took effect as the log has it: a write at its entry, a read behind what it had seen."""
     written: dict[str, int] = {}
-    for entry in world.judge.committed:
+    for entry in world.checker.committed:
         if entry.req is not None:
             written.setdefault(f"{entry.req.client}/{entry.req.boot}/{entry.req.seq}", entry.index)
     places: dict[Operation, tuple[int, bool, int]] = {}

@@ -48,14 +48,14 @@ def go_on(world: SeededWorld) -> None:
             for leader in leaders:
                 world.feed(leader, ChangeMembership(operation=Operation.REMOVE, node=host.name))
         elif not any(host.name in leader.raft.voters + leader.raft.learners for leader in leaders):
-            host.rejoin(Index(len(world.judge.committed)))
+            host.rejoin(Index(len(world.checker.committed)))
             for other in world.hosts.values():
                 world.reset(host, other)
             world.start(host)
 
 
 def _committed_members(world: SeededWorld) -> tuple[Index, Configuration]:
-    for entry in reversed(world.judge.committed):
+    for entry in reversed(world.checker.committed):
         if entry.configuration is not None:
             return entry.index, entry.configuration
     return Index(0), world.founders
@@ -64,7 +64,7 @@ def _committed_members(world: SeededWorld) -> tuple[Index, Configuration]:
 def _altered_at(world: SeededWorld) -> Index:
     """Return the index of the last committed entry that altered the members, rather than repeated them."""
     found, members = Index(0), world.founders
-    for entry in world.judge.committed:
+    for entry in world.checker.committed:
         if entry.configuration not in (None, members):
             found, members = entry.index, entry.configuration
     return found

@@ -61,7 +61,7 @@ _TRIES: Final = 5
 """How often a client proposes the same request."""
 
 
-class Place:
+class NodeEnvironment:
     """One node's environment: its clock, its disk's behaviour, and its clients."""
 
     def __init__(self, ppm: int) -> None:
@@ -101,8 +101,10 @@ class SeededWorld(World):
         self.founders = Configuration.of(voters=map(NodeName, founders))
         self.rng = Rng("log world", seed)
         is_drifting = self.rng.chance(0.5)
-        self.places = {name: Place(self.rng.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX) if is_drifting else 0)
-                       for name in self.hosts}
+        self.places = {
+            name: NodeEnvironment(self.rng.between(-DRIFT_PPM_MAX, DRIFT_PPM_MAX) if is_drifting else 0)
+            for name in self.hosts
+        }
         self.compaction = self.rng.pick((0.0, 0.3, 1.0, 1.0))
         """Probability that a node makes a snapshot after an entry."""
 
@@ -197,7 +199,7 @@ class SeededWorld(World):
 
     def start(self, host: Host) -> None:
         """Switch a node on; with a damaged disk it stays out."""
-        place = self.places[host.name] = Place(self.places[host.name].ppm)
+        place = self.places[host.name] = NodeEnvironment(self.places[host.name].ppm)
         place.began = self.now - self.rng.below(USEC_PER_MSEC)
         place.clients = Clients(host, host.boot + 1, self.recorder)
         try:
@@ -253,7 +255,7 @@ class SeededWorld(World):
         elif not place.syncing:
             self._sync(host, place)
 
-    def _sync(self, host: Host, place: Place) -> None:
+    def _sync(self, host: Host, place: NodeEnvironment) -> None:
         place.syncing, boot = len(host.writing), host.boot
         delay = max(0, place.busy_until - self.now) + self.rng.below(self.disk_usec)
         if place.is_crash_due:

@@ -15,12 +15,12 @@ from synod.log.protocol.messages import Message
 from synod.log.protocol.timing import Timing
 from synod.sim.core.clock import Rng
 from synod.sim.core.trace import Trace
-from synod.sim.log.checks import Judge
+from synod.sim.log.checks import SafetyChecker
 from synod.sim.log.host import Host
 
 
 class World:
-    """All hosts and the judge."""
+    """All hosts and the checker."""
 
     def __init__(self, founders: Sequence[str], joiners: Sequence[str] = (), seed: object = 0,
                  timing: Timing | None = None) -> None:
@@ -29,7 +29,7 @@ class World:
         self.timing = timing if timing is not None else Timing()
         names = [NodeName(name) for name in founders]
         self.hosts = {NodeName(name): Host(NodeName(name), names) for name in [*founders, *joiners]}
-        self.judge = Judge(dict(self.hosts))
+        self.checker = SafetyChecker(dict(self.hosts))
         self.steps = 0
         self.say: Callable[[str], None] | None = None
         """Told of every event and effect, for people."""
@@ -43,20 +43,20 @@ class World:
 
     def boot(self, host: Host) -> None:
         """Start a node that is down; raise StorageError if its disk does not let it."""
-        self.judge.forget(host.name)
+        self.checker.forget(host.name)
         host.start(Rng((self.seed, host.name, host.boot)), self.timing)
         self.step(host, Tick())
 
     def step(self, host: Host, event: Event) -> tuple[Effect, ...]:
-        """Let a node digest an event, judge what it did, and carry out what it asks for."""
+        """Let a node digest an event, check what it did, and carry out what it asks for."""
         self.steps += 1
         local = self.local_time(host)
         for one in event.events if isinstance(event, Several) else (event,):
-            self.judge.hear(host, one, self.now, local)
+            self.checker.hear(host, one, self.now, local)
         effects = host.raft.step(event, local)
         host.knows = max(host.knows, host.raft.commit_index)
         self._note(host, event, effects)
-        self.judge.see(host, effects)
+        self.checker.see(host, effects)
         for effect in effects:
             match effect:
                 case Send(peer=peer, message=message):
@@ -68,7 +68,7 @@ class World:
                     self.written_later(host, effect)
                 case Committed() | Install():
                     host.replica.apply(effect)
-                    self.judge.compare(host.name, host.replica.index, host.replica.digest)
+                    self.checker.compare(host.name, host.replica.index, host.replica.digest)
                     self.tell(host, effect)
                 case _:
                     self.tell(host, effect)

@@ -359,9 +359,9 @@ class Machine:
     def moved(self, unit: UnitName, old: str, new: str) -> None:
         """Pass a change of state on."""
         if unit == WATCHDOG and new == "active":
-            self._watchdog.light()
+            self._watchdog.arm()
         elif unit == WATCHDOG:
-            self._watchdog.put_out()
+            self._watchdog.disarm()
         self._watch.moved(self, unit, old, new)
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
@@ -377,7 +377,7 @@ class Machine:
 
     def ping_watchdog(self, until: int) -> None:
         """Put off the reset: PID 1 got a keep-alive message."""
-        self._watchdog.feed(until)
+        self._watchdog.ping(until)
 
     def reset(self) -> None:
         """Reset the machine, as the watchdog or reboot --force --force does: all ends, then it boots."""

@@ -308,7 +308,7 @@ class ServiceManager:
 
     def _stopped(self, name: UnitName) -> None:
         unit = self._unit(name)
-        if unit.behaviour.resists():
+        if unit.behaviour.survives_stop():
             self._move(name, "active", "running")
             return
         self._end_processes(name)

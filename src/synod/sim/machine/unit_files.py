@@ -77,7 +77,7 @@ class Behaviour:
     restart_usec: int | None = None
     """RestartSec= of a unit with Restart=on-failure."""
 
-    def resists(self) -> bool:
+    def survives_stop(self) -> bool:
         """Whether the service runs on after a stop, this time."""
         is_stuck = self.stuck > 0
         self.stuck -= is_stuck

@@ -33,16 +33,16 @@ class Watchdog:
         """How much is left of it, when PID 1 is punctual."""
         return 0 if self._end is None else max(0, self._end - self._clock.now)
 
-    def light(self) -> None:
+    def arm(self) -> None:
         """Arm the watchdog."""
         self._set(self._clock.now + WATCHDOG_USEC)
         self._watch()
 
-    def put_out(self) -> None:
+    def disarm(self) -> None:
         """Disarm the watchdog, without a reset."""
         self._until = self._end = None
 
-    def feed(self, end: int) -> None:
+    def ping(self, end: int) -> None:
         """Take a keep-alive message, which may also bring the end nearer."""
         if self._end is not None:
             is_sooner = end < self._end

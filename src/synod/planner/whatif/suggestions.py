@@ -34,7 +34,7 @@ Edit = Callable[[UnitSpec], UnitSpec]
 
 
 class Effort(IntEnum):
-    """What a remedy costs, the cheapest first."""
+    """The effort of a suggested change, the smallest first."""
 
     WORD = 1
     """A command that touches nothing else."""
@@ -49,7 +49,7 @@ class Effort(IntEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Remedy:
+class Suggestion:
     """One constraint that is in force, and what would lift it; told apart by ``otherwise``."""
 
     text: str = field(compare=False)
@@ -63,11 +63,11 @@ class Remedy:
     """The entries that would say so in a log that has come to a state."""
 
 
-def ask_for(row: Row) -> Remedy:
+def ask_for(row: Row) -> Suggestion:
     """Start a unit, which also forgets its failures."""
     unit, where = row.unit, ", ".join(sorted(row.fail_counts))
     is_tired = row.is_wanted and not row.stopped_with and bool(where)
-    return Remedy(
+    return Suggestion(
         text=f"{unit} failed too often on {where}" if is_tired else f"{unit} is down until it is started",
         otherwise=f"the failures of {unit} were forgotten" if is_tired else f"{unit} were started",
         effort=Effort.WORD,
@@ -78,9 +78,9 @@ def ask_for(row: Row) -> Remedy:
     )
 
 
-def move(unit: UnitName, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Remedy:
+def move(unit: UnitName, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Suggestion:
     """Send the only instance of a unit to a node."""
-    return Remedy(
+    return Suggestion(
         text=text,
         otherwise=f"{unit} were moved to {node}",
         effort=effort,
@@ -89,9 +89,9 @@ def move(unit: UnitName, node: NodeName, text: str, effort: Effort = Effort.WORD
     )
 
 
-def stop(row: Row, text: str) -> Remedy:
+def stop(row: Row, text: str) -> Suggestion:
     """Stop a unit that has nowhere else to go."""
-    return Remedy(
+    return Suggestion(
         text=text,
         otherwise=f"{row.unit} were stopped",
         effort=Effort.LOSS,
@@ -102,9 +102,9 @@ def stop(row: Row, text: str) -> Remedy:
     )
 
 
-def adopt(unit: UnitName, node: NodeName) -> Remedy:
+def adopt(unit: UnitName, node: NodeName) -> Suggestion:
     """Let one node's annotation count."""
-    return Remedy(
+    return Suggestion(
         text=f"the annotations of {unit} differ",
         otherwise=f"the annotation of {unit} on {node} counted",
         effort=Effort.WORD,
@@ -113,9 +113,9 @@ def adopt(unit: UnitName, node: NodeName) -> Remedy:
     )
 
 
-def undrain(node: NodeName) -> Remedy:
+def undrain(node: NodeName) -> Suggestion:
     """Let a node run units again."""
-    return Remedy(
+    return Suggestion(
         text=f"{node} is drained",
         otherwise=f"{node} were not drained",
         effort=Effort.WORD,
@@ -124,10 +124,10 @@ def undrain(node: NodeName) -> Remedy:
     )
 
 
-def speak_of(ticket: str, verb: TicketVerb) -> Remedy:
+def set_ticket(ticket: str, verb: TicketVerb) -> Suggestion:
     """Have a ticket granted, or not on standby."""
     is_loss = verb is TicketVerb.GRANT
-    return Remedy(
+    return Suggestion(
         text=f"the ticket '{ticket}' is {'not granted' if is_loss else 'on standby'}",
         otherwise=f"the ticket '{ticket}' were {'granted' if is_loss else 'not on standby'}",
         effort=Effort.WORD,
@@ -136,11 +136,11 @@ def speak_of(ticket: str, verb: TicketVerb) -> Remedy:
     )
 
 
-def bring_back(node: NodeRow) -> Remedy:
+def bring_back(node: NodeRow) -> Suggestion:
     """Have a node online again: the same incarnation if it may still be there, else its next one."""
     is_there = node.state in (NodeState.LOST, NodeState.UNMANAGED)
     boot = node.boot if is_there and node.boot else f"{node.boot}+"
-    return Remedy(
+    return Suggestion(
         text=f"{node.name} is {node.state}",
         otherwise=f"{node.name} were online",
         effort=Effort.MACHINE,
@@ -148,9 +148,9 @@ def bring_back(node: NodeRow) -> Remedy:
     )
 
 
-def prove_off(node: NodeRow, unit: UnitName) -> Remedy:
+def prove_off(node: NodeRow, unit: UnitName) -> Suggestion:
     """Have it proved that a node runs nothing any more: its units may start elsewhere."""
-    return Remedy(
+    return Suggestion(
         text=f"{node.name}, which is {node.state}, may still run {unit}",
         otherwise=f"{node.name} were proved to be off",
         effort=Effort.MACHINE,
@@ -160,14 +160,14 @@ def prove_off(node: NodeRow, unit: UnitName) -> Remedy:
     )
 
 
-def install(unit: UnitName, node: NodeName, text: str) -> Remedy:
+def install(unit: UnitName, node: NodeName, text: str) -> Suggestion:
     """Give a node the annotation that counts."""
 
     def commands(state: ClusterState) -> Iterable[Command]:
         report = SpecReport(unit=unit, spec=state.rows[unit].spec)
         return [ReportSpecs(node=node, reports=(report,))]
 
-    return Remedy(
+    return Suggestion(
         text=text,
         otherwise=f"{node} had the annotation of {unit} that counts",
         effort=Effort.FILES,
@@ -175,9 +175,9 @@ def install(unit: UnitName, node: NodeName, text: str) -> Remedy:
     )
 
 
-def annotate(unit: UnitName, assignment: str, edit: Edit, otherwise: str = "") -> Remedy:
+def annotate(unit: UnitName, assignment: str, edit: Edit, otherwise: str = "") -> Suggestion:
     """Change the annotation of a unit on all nodes that have the one that counts."""
-    return Remedy(
+    return Suggestion(
         text=f"{assignment} of {unit}",
         otherwise=otherwise or f"{assignment} of {unit} were not there",
         effort=Effort.FILES,
