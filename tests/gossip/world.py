@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Nodes that gossip over a network which loses, delays and cuts, in one thread and without a clock.
 
-Everything passes through the codec, but in large worlds. The checker notes who was wrongly accused, and checks after
-every step what must hold always; it knows nothing of what the world does to the nodes except who is well.
+Everything passes through the codec, but in large worlds. The checker notes who was wrongly accused, and
+checks after every step what must hold always; it knows nothing of what the world does to the nodes except
+who is well.
 """
 
 import heapq

@@ -45,4 +45,4 @@ def test_another_seed_is_another_run() -> None:
 def test_a_wrong_call_is_a_usage_error() -> None:
     result = run("x")
     assert result.returncode == 2
-    assert result.stderr == "usage: python -m synod.sim SEED [DEEDS], DEEDS being numbers such as 3,9-14\n"
+    assert result.stderr == "usage: python -m synod.sim SEED [FAULTS], with fault numbers such as 3,9-14\n"

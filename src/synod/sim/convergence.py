@@ -115,7 +115,7 @@ def divergence(world: World) -> list[str]:
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
         if is_active(machine, WATCHDOG) and not _needs_watchdog(machine.agent.node):
-            return [f"the fuse of {machine.name} burns for nothing"]
+            return [f"the watchdog of {machine.name} is armed needlessly"]
     reasons = (
         _divergence_of(world, node, unit) or _log_mismatch(world, row)
         for unit, row in node.state.rows.items()

@@ -42,7 +42,7 @@ def serve(seed: str, *, is_web_on_leader: bool) -> tuple[World, Service]:
             return world, service
         world[leader(world)].kill_agent()
         world.run(USEC_PER_SEC)
-    raise AssertionError("the office does not come to where it is wanted")
+    raise AssertionError("leadership does not move to the requested node")
 
 
 def leader(world: World) -> str:

@@ -131,7 +131,7 @@ def hunt() -> ViolationError:
         except AssertionError as stalled:
             if not str(stalled).startswith("liveness"):
                 raise
-    raise AssertionError(f"no storm of {len(SEEDS)} broke a property")
+    raise AssertionError(f"no fuzz run of {len(SEEDS)} broke a property")
 
 
 @pytest.mark.parametrize("name", _MUTATIONS)

@@ -94,7 +94,7 @@ async def test_who_leads_may_hand_over_or_vanish(etcd: Servers) -> None:
         old = leader(nodes)
         successor = next(node for node in nodes if node is not old)
         old.feed(TransferLeadership(to=successor.name))
-        await until(lambda: successor.log.leader == successor.name, "the heir leads")
+        await until(lambda: successor.log.leader == successor.name, "the successor leads")
         term = successor.log.term
         nodes.remove(successor)
         await successor.stop()

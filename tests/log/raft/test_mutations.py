@@ -35,7 +35,7 @@ def hunt() -> str:
             return str(violation)
         except AssertionError:
             pass  # it stalled, or the core itself noticed
-    return f"nothing: no script and no storm of {len(SEEDS)} broke a property"
+    return f"nothing: no script and no fuzz run of {len(SEEDS)} broke a property"
 
 
 @cache

@@ -99,13 +99,13 @@ def test_an_agent_is_killed_while_a_gate_waits(cluster: Cluster, victim: str) ->
 def test_a_start_is_stopped_while_its_gate_has_lost_the_agent(cluster: Cluster, signal: str) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
         start = cluster.begin("node2", "systemctl", "start", "web.service")
-        cluster.wait(lambda: bool(cluster.show("web.service")["placed_on"]), "the wish is in the log")
+        cluster.wait(lambda: bool(cluster.show("web.service")["placed_on"]), "it is committed")
         agent = cluster.agent("node2")
         cluster.ok("node2", "sh", "-c", f"kill {signal} {agent}; systemctl stop web.service")
         assert cluster.finish(start)[0] != 0
         cluster.wait(lambda: cluster.active("db.service") == ["node1"], "the provider's start goes on")
         cluster.settle()
-        cluster.wait(lambda: cluster.show("web.service")["desired"] == "stopped", "the wish is taken back")
+        cluster.wait(lambda: cluster.show("web.service")["desired"] == "stopped", "the start is undone")
         assert cluster.active("web.service") == []
 
 
@@ -115,7 +115,7 @@ def test_a_start_is_stopped_right_after_its_provider_was(running: Cluster) -> No
         running.ok("node1", "systemctl", "stop", "db.service")
         start = running.begin("node2", "systemctl", "start", "web.service")
         # Not that it is placed: the grant of its last run may not have been given back yet.
-        running.wait(lambda: running.show("db.service")["desired"] == "started", "the wish is in the log")
+        running.wait(lambda: running.show("db.service")["desired"] == "started", "it is committed")
         running.ok("node2", "systemctl", "stop", "web.service")
         assert running.finish(start)[0] != 0
         running.wait(lambda: running.active("db.service") == ["node1"], "the provider's start goes on")
@@ -152,7 +152,7 @@ def test_of_two_commands_that_wait_for_the_log_the_later_counts(
 def test_a_gate_that_asks_a_new_agent_does_not_undo_a_stop(cluster: Cluster) -> None:
     with cluster.drop_in("node1", "db.service", SLOW_START):
         start = cluster.begin("node2", "systemctl", "start", "web.service")
-        cluster.wait(lambda: bool(cluster.show("web.service")["placed_on"]), "the wish is in the log")
+        cluster.wait(lambda: bool(cluster.show("web.service")["placed_on"]), "it is committed")
         agent = cluster.agent("node2")
         cluster.ok("node2", "kill", "-STOP", str(agent))
         cluster.ask("node1", "stop", unit="db.service")
@@ -414,7 +414,7 @@ def test_a_stop_without_quorum_is_local_and_takes_effect_when_healed(cluster: Cl
         assert "Stopping 'solo.service' on this node only" in cluster.journal("node1", "-u", "solo.service")
         assert cluster.show("solo.service", "node3")["desired"] == "started"
         cluster.lab.heal()
-        cluster.wait(lambda: cluster.show("solo.service")["desired"] == "stopped", "the wish is in the log")
+        cluster.wait(lambda: cluster.show("solo.service")["desired"] == "stopped", "it is committed")
         cluster.settle()
         assert cluster.active("solo.service") == []
 

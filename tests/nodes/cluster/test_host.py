@@ -112,7 +112,7 @@ def test_behind_a_frozen_message_bus_a_lost_lease_still_resets_the_node(frozen: 
     time.sleep(2)  # it is pinged without the bus by now
     for other in ("node1", "node3"):
         frozen.lab.cut("node2", other)
-    frozen.wait(lambda: not frozen.lab.is_on("node2"), "the fuse blows", timeout=LEASE_SEC + 1)
+    frozen.wait(lambda: not frozen.lab.is_on("node2"), "it is reset", timeout=LEASE_SEC + 1)
 
 
 def test_a_pid_1_that_seldom_looks_up_keeps_its_node(running: Cluster) -> None:
@@ -159,7 +159,7 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
     patient.kill_agent("node2", "-STOP")
     for other in ("node1", "node3"):
         patient.lab.cut("node2", other)
-    patient.wait(lambda: not patient.lab.is_on("node2"), "the fuse blows", timeout=3 * LEASE_SEC + 1)
+    patient.wait(lambda: not patient.lab.is_on("node2"), "it is reset", timeout=3 * LEASE_SEC + 1)
     assert time.monotonic() - began > 2 * LEASE_SEC
     assert patient.states()["node2"] == "lost", "a takeover would have come too early"
 

@@ -106,15 +106,15 @@ def test_a_unit_that_never_comes_up_is_waited_for_once(cluster: Cluster) -> None
 def test_an_instance_is_upheld(cluster: Cluster) -> None:
     each = f"[X-Synod]\nInstances=all\nNodes=node1\n{SERVICE}"
     exclusive = f"[X-Synod]\nNodes=node2\nUpholds=each.service\n{SERVICE}"
-    with cluster.units({"each.service": each, "keeper.service": exclusive}):
-        cluster.ok("node2", "systemctl", "start", "keeper.service")
+    with cluster.units({"each.service": each, "upholder.service": exclusive}):
+        cluster.ok("node2", "systemctl", "start", "upholder.service")
         cluster.wait(lambda: cluster.active("each.service") == ["node1"], "it is pulled in")
         for verb in (("stop",), ("kill", "--signal=KILL")):
             cluster.settle()
             before = cluster.last("node1", "each.service", STARTED)
             cluster.ok("node1", "systemctl", *verb, "each.service")
             cluster.wait(lambda old=before: cluster.last("node1", "each.service", STARTED) > old, "back")
-        cluster.ok("node2", "systemctl", "stop", "keeper.service")
+        cluster.ok("node2", "systemctl", "stop", "upholder.service")
 
 
 @pytest.mark.parametrize("state", ["deactivating", "inactive"])

@@ -49,7 +49,7 @@ def pair(booted: Cluster) -> Iterator[Cluster]:
             booted.lab.boot(node)
     booted.settle()
     booted.ok("node1", "synodctl", "start", "--wait", "web.service", timeout=60)
-    booted.wait(lambda: watchdogs(booted) == [], "no node needs its fuse: each can be fenced", timeout=40)
+    booted.wait(lambda: watchdogs(booted) == [], "fence devices replace all watchdogs", timeout=40)
     yield booted
     for unit in ("db", "web"):
         assert overlaps(copies(booted.lab, unit)) == []
@@ -141,7 +141,7 @@ def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
     try:
         pair.settle()
         victim = holder(pair)
-        pair.wait(lambda: victim in watchdogs(pair), "the holder burns a fuse instead", timeout=30)
+        pair.wait(lambda: victim in watchdogs(pair), "the holder arms its watchdog", timeout=30)
         assert "there is no program 'fence_nowhere'" in pair.journal(victim, "-u", "synod.service")
         since = time.time()
         pair.lab.kill(victim)

@@ -113,7 +113,7 @@ def test_a_lost_log_is_never_replaced_by_an_empty_one(seated: Cluster) -> None:
 
 def test_a_flipped_bit_while_the_watchdog_is_armed(seated: Cluster) -> None:
     """Nobody renews the lease any more: the unit has to stop before the machine is reset."""
-    seated.wait(lambda: seated.active("synod-fuse.service") == ["node3"], "the fuse burns")
+    seated.wait(lambda: seated.active("synod-fuse.service") == ["node3"], "it is armed")
     cursor, boot = seated.cursor("node3"), booted_at(seated)
     seated.ok("node3", "python3", "-c", FLIP, f"{LOG}/wal")
     seated.kill_agent("node3")

@@ -200,7 +200,7 @@ class UnitMonitor:
     async def keep_read(self) -> None:
         """Read the annotations whenever they may have changed, until cancelled.
 
-        That takes PID 1 some ms for each of them, so there should be somebody to feed with it.
+        Each annotation costs PID 1 some ms, so there should be a node that receives the result.
         """
         await self._reread.wait()
         # A watchdog that the previous agent left armed cannot wait until a thousand annotations are read.

@@ -54,15 +54,15 @@ class DesiredStateChecker:
             return
         newest = self._newest.get(command.unit)
         if command.only_if_absent and command.unit in self._requested:
-            raise ViolationError(f"wish: a boot overrides what was said of {command.unit} in {newest}")
+            raise ViolationError(f"desired state: a boot overrides entry {newest} about {command.unit}")
         if newest is not None and command.revision is not None and command.revision < newest:
             raise ViolationError(
-                f"wish: what was said of {command.unit} at {command.revision} overrides the word of {newest}"
+                f"desired state: a late request for {command.unit} at {command.revision} overrides {newest}"
             )
-        is_word = command.desired is Desired.STOPPED and not command.only_if_unneeded
+        is_user_stop = command.desired is Desired.STOPPED and not command.only_if_unneeded
         is_excused = command.is_canceled and command.unit in self.cut_short
-        if is_word and not is_excused and command.unit not in self.stopped:
-            raise ViolationError(f"wish: nobody asked for a stop of {command.unit}")
+        if is_user_stop and not is_excused and command.unit not in self.stopped:
+            raise ViolationError(f"desired state: nobody asked for a stop of {command.unit}")
         self._newest |= dict.fromkeys(said, index)
         self._requested |= dict.fromkeys(said)
 
@@ -116,7 +116,7 @@ class GrantChecker(Checker):
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
         """Check that the watchdog was not disarmed while it is needed."""
         if unit == WATCHDOG and old == "active" and self._needs_watchdog(machine):
-            self._check_watchdog(machine, "it is put out")
+            self._check_watchdog(machine, "it is disarmed")
 
     # Copies and grants
 
@@ -207,13 +207,13 @@ class GrantChecker(Checker):
         if row is None or not row.has_watchdog or row.boot != machine.boot or machine.is_forged:
             return
         if machine.services.show(WATCHDOG).active != "active":
-            raise ViolationError(f"I2 fuse: none burns on {machine.name} when {occasion}")
+            raise ViolationError(f"I2 watchdog: not armed on {machine.name} when {occasion}")
         lease = machine.agent.node.lease if machine.agent is not None else None
         age = lease.age_at(machine.clock.now) if lease is not None else None
         if lease is not None and age is not None:
             left = machine.watchdog_left
             if left > max(0, lease.usual.of(row).lease - age):  # 0: it is over, and the reset has begun
                 raise ViolationError(
-                    f"I2 fuse: {left} us are left of it on {machine.name} after {age} us of the lease, "
+                    f"I2 watchdog: {left} us are left on {machine.name} after {age} us of the lease, "
                     f"when {occasion}"
                 )

@@ -53,7 +53,7 @@ def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | 
         seed, *some = arguments
         fuzz_run = make(int(seed), parse_numbers(*some) if some else None)
     except (ValueError, TypeError):
-        sys.stderr.write(f"usage: python -m {module} SEED [DEEDS], DEEDS being numbers such as 3,9-14\n")
+        sys.stderr.write(f"usage: python -m {module} SEED [FAULTS], with fault numbers such as 3,9-14\n")
         return 2
     for line in fuzz_run.introduce():
         _tell(line)
@@ -70,7 +70,7 @@ def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | 
         return 0
     _tell(failure)
     if not some:
-        _tell("looking for the deeds that are to blame")
+        _tell("searching for the faults that cause it")
         sys.stdout.flush()
         _tell(_failure(lambda: endure(make, play, int(seed))) or "it does not fail again")
     return 1
