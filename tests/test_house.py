@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The house rules, as tests: linters, types, contracts, sizes."""
+"""The house rules, as tests: linters, types, contracts, sizes, vocabulary."""
 
 import ast
 import os
@@ -7,18 +7,25 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.paths import ROOT, SRC, TESTS
+from tests.paths import ROOT, TESTS
 
-SOURCES = sorted(SRC.rglob("*.py"))
+MODULES = sorted(path for folder in ("src", "tests", "tools") for path in (ROOT / folder).rglob("*.py"))
 BIN = Path(sys.executable).parent
 
+FOLDER_MODULES_MAX = 15
 MODULE_LINES_MAX = 600
 FUNCTION_LINES_MAX = 60
+
+RETIRED_LIST = "tests/retired-words.txt"
+RETIRED = frozenset(re.sub(r"#.*", "", (ROOT / RETIRED_LIST).read_text()).split())
+WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
+"""One word of a text; an identifier is split at underscores and capitals."""
 
 
 def run(*argv: str | Path, **environment: str) -> None:
@@ -69,15 +76,19 @@ def test_shell_syntax(program: Path) -> None:
     run(shutil.which("bash") or "bash", "-n", program)
 
 
-def test_every_file_names_its_licence() -> None:
+def tracked_files() -> list[str]:
     listed = subprocess.run(
         ["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=True
     ).stdout
+    return [name for name in listed.split("\0") if name]
+
+
+def test_every_file_names_its_licence() -> None:
     exempt = re.compile(
         r"(^|/)(LICENSE|py\.typed|\.gitignore|\.editorconfig|README\.md|format|changelog|copyright|empty)$"
         r"|^tests/(golden|generator|config|sim|cli)/"
     )
-    names = [name for name in listed.split("\0") if name and not exempt.search(name)]
+    names = [name for name in tracked_files() if not exempt.search(name)]
     missing = [name for name in names if "SPDX-License-Identifier" not in head(ROOT / name)]
     assert missing == []
 
@@ -86,10 +97,51 @@ def head(path: Path) -> str:
     return path.read_text(errors="replace")[:400] if path.is_file() else "SPDX-License-Identifier"
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
+def retired_words_in(text: str) -> list[str]:
+    return sorted(RETIRED.intersection(word.lower() for word in set(WORD.findall(text))))
+
+
+def find_retired_words(root: Path, names: Iterable[str]) -> Iterator[str]:
+    """Yield each place where a file's name or text has a retired word; binary content is skipped."""
+    for name in names:
+        yield from (f"{name}: '{word}' in the name" for word in retired_words_in(name))
+        path = root / name
+        data = path.read_bytes() if path.is_file() and not path.is_symlink() else b""
+        if b"\0" in data or not retired_words_in(text := data.decode(errors="replace")):
+            continue
+        for number, line in enumerate(text.split("\n"), 1):
+            yield from (f"{name}:{number}: '{word}'" for word in retired_words_in(line))
+
+
+def test_no_tracked_file_has_a_retired_word() -> None:
+    names = [name for name in tracked_files() if name not in ("LICENSE", RETIRED_LIST)]
+    found = list(find_retired_words(ROOT, names))
+    assert not found, "use the standard term instead of:\n" + "\n".join(found)
+
+
+def test_retired_words_are_found_in_names_and_identifiers(tmp_path: Path) -> None:
+    word = min(RETIRED)
+    lines = f"The {word}.", f"_is_{word}_set", f"HTTP{word.title()}Error", f"{word.upper()}_MAX"
+    files = {"text.py": "\n".join(lines), f"{word}.txt": "", "longer": f"un{word}ly", "binary": f"\0 {word}"}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    assert list(find_retired_words(tmp_path, files)) == [
+        *(f"text.py:{number}: '{word}'" for number in (1, 2, 3, 4)),
+        f"{word}.txt: '{word}' in the name",
+    ]
+
+
+def test_no_folder_has_too_many_modules() -> None:
+    counts = Counter(path.parent for path in MODULES if path.name not in ("__init__.py", "conftest.py"))
+    assert {folder: count for folder, count in counts.items() if count > FOLDER_MODULES_MAX} == {}
+
+
+@pytest.mark.parametrize("path", MODULES, ids=lambda path: str(path.relative_to(ROOT)))
 def test_sizes(path: Path) -> None:
     text = path.read_text()
     assert text.count("\n") <= MODULE_LINES_MAX
+    if path.is_relative_to(TESTS):
+        return  # a test may be one long table
     for function in functions(ast.parse(text)):
         assert (function.end_lineno or 0) - function.lineno < FUNCTION_LINES_MAX, function.name
 
