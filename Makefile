@@ -68,7 +68,7 @@ SEEDS := 100000
 FROM := 0
 
 soak: setup ## storms of 100,000 seeds in the simulator (two hours); stops at the first that breaks an invariant
-	@PYTHONPATH=src $(VENV)/bin/python -B tools/soak.py --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
+	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m soak.soak --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
 		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 
 # make soak-scenarios SALTS=1 FROM=17 plays the salt 17 again, as SYNOD_SALT=17 does for one test.
@@ -83,23 +83,23 @@ deb: host ## build/synod_*_all.deb; rebuilt only when a source has changed
 	@packaging/build-deb $(BUILD)
 
 bench-generator: setup ## the generator's time over the number of unit files
-	@$(VENV)/bin/python -B tools/bench_generator.py
+	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m bench.generator
 
 bench-compaction: setup ## what an entry, memory, files and a start cost after 1,000,000 entries (some minutes)
-	@PYTHONPATH=src $(VENV)/bin/python -B tools/bench_compaction.py
+	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m bench.compaction
 
 bench-planner: host ## what a plan costs, against Pacemaker's crm_simulate on the same clusters (some minutes)
 	@tools/host-setup pacemaker-cli-utils
-	@PYTHONPATH=src $(PYTHON) -B tools/bench_planner.py --output $(BUILD)/bench
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
 
 bench-failover: host deb ## time until what a lost node ran is up elsewhere, against Pacemaker (6 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_failover --output $(BUILD)/bench
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --output $(BUILD)/bench
 
 bench-log: host ## the ordered log against etcd: throughput, latency, and the gap when the leader dies (2 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_log --output $(BUILD)/bench
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
 
 bench-ordering: host deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (3 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m bench_ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
 conformance: host deb ## every dependency and event on one node and across three: the same but for what is intended (15 minutes)
@@ -110,24 +110,24 @@ FAULTS := 104
 KINDS :=
 LOAD := 0
 faults: host deb ## FAULTS recorded fault runs on real nodes with a witness (15 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults --runs $(FAULTS) --kinds "$(KINDS)" --load $(LOAD) \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.cluster --runs $(FAULTS) --kinds "$(KINDS)" --load $(LOAD) \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults
 
 UNITS := 1000
 # make faults-crowd LOAD=4 LEASE=15 has busy loops too, and LeaseSec=15: without, a daemon-reload is too slow then.
 LEASE :=
 faults-crowd: host deb ## reloads, dying agents and a power loss while UNITS units run on three real nodes (6 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_crowd --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.scale --units $(UNITS) --load $(LOAD) --lease "$(LEASE)" \
 		--deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-crowd
 
 LOG_FAULTS := 85
 faults-log: host ## LOG_FAULTS recorded faults under the log alone, embedded and in etcd, with clients that are judged (16 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_log --runs $(LOG_FAULTS) --output $(BUILD)/faults-log
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.log --runs $(LOG_FAULTS) --output $(BUILD)/faults-log
 
 # make faults-phases PHASE_FAULTS=kill-all,cut-both plays these two.
 PHASE_FAULTS :=
 faults-phases: host deb ## every fault in every phase of a dependency, on real nodes (9 minutes)
-	@PYTHONPATH=src:tools $(PYTHON) -B -m faults_phases --faults "$(PHASE_FAULTS)" --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-phases
+	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.phases --faults "$(PHASE_FAULTS)" --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-phases
 
 setup: host $(VENV)/.ready ## host packages and the virtual environment of the tests
 

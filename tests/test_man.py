@@ -12,7 +12,7 @@ import click
 import pytest
 from docutils.core import publish_string
 
-from conformance.judge import read
+from conformance.outcome import read
 from conformance.table import table
 from synod import __version__
 from synod.base.exits import ExitStatus

@@ -9,8 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from conformance.judge import Outcome, difference, read
 from conformance.matrix import RULES, SLOW_SEC, STOP_SEC, Cell, Rule, cells
+from conformance.outcome import Outcome, difference, read
 from conformance.reasons import intended
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation

@@ -3,7 +3,7 @@
 
 import pytest
 
-from faults_phases.cells import (
+from faults.phases.cells import (
     ALL,
     BOUND,
     DB,
@@ -24,7 +24,7 @@ from faults_phases.cells import (
     Phase,
     unit_files,
 )
-from faults_phases.judge import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outcome, Step, complaints
+from faults.phases.checks import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outcome, Step, complaints
 from synod.base.ids import NodeName, UnitName
 from synod.config.annotation import parse_annotation
 from synod.config.ini import parse

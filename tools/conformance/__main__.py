@@ -14,11 +14,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from conformance import judge
-from conformance.judge import Outcome
+from conformance import outcome
 from conformance.matrix import Cell, cells
+from conformance.outcome import Outcome
 from conformance.reasons import intended
-from conformance.stage import form, play_across, play_alone
+from conformance.runner import form, play_across, play_alone
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 
@@ -59,8 +59,8 @@ def compare(one: dict[Cell, Outcome], other: dict[Cell, Outcome], known: dict[st
     """
     differing = {}
     for cell, found in other.items():
-        text = judge.difference(cell.rule, one[cell], found)
-        if text and judge.difference(cell.rule, known.get(cell.title, one[cell]), found):
+        text = outcome.difference(cell.rule, one[cell], found)
+        if text and outcome.difference(cell.rule, known.get(cell.title, one[cell]), found):
             differing[cell] = text
     for cell, text in differing.items():
         print(f"{cell.title}: {text} ({intended(cell) or 'NO REASON'})")
@@ -87,16 +87,16 @@ def main() -> int:
     try:
         one = alone(options.release, todo)
         if options.record:
-            judge.write(RECORD / f"{options.release}.jsonl", one)
+            outcome.write(RECORD / f"{options.release}.jsonl", one)
             return 0
-        judge.write(options.output / "alone.jsonl", one)
+        outcome.write(options.output / "alone.jsonl", one)
         other = across(options.release, options.deb, todo)
-        judge.write(options.output / "across.jsonl", other)
+        outcome.write(options.output / "across.jsonl", other)
     except SynodError as error:
         print(f"conformance: {error}", file=sys.stderr)
         return error.exit_status
     record = RECORD / f"{options.release}.jsonl"
-    return 1 if compare(one, other, judge.read(record) if record.exists() else {}) else 0
+    return 1 if compare(one, other, outcome.read(record) if record.exists() else {}) else 0
 
 
 if __name__ == "__main__":

@@ -4,8 +4,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from conformance.judge import Outcome
 from conformance.matrix import RULES, Cell, cells
+from conformance.outcome import Outcome
 from conformance.reasons import intended
 
 COLUMNS: Final = {

@@ -14,12 +14,13 @@ import time
 from pathlib import Path
 from typing import Final
 
-from demo import setup, stage, timeline
-from demo.narrator import BrokenPromiseError, Narrator
-from demo.play import Play
-from demo.programme import PROGRAMME
+from demo import setup
+from demo.console import BrokenPromiseError, Narrator
 from demo.record import Story
-from demo.stage import ADDRESS, DB, NODES, PACKAGES, UNITS, VIP, WEB, Stage, clock
+from demo.scenarios import PROGRAMME
+from demo.session import Play
+from demo.testbed import ADDRESS, DB, NODES, PACKAGES, UNITS, VIP, WEB, Stage, clock, read_visits
+from demo.timeline import page
 from synod.base.errors import SynodError
 from synod.lab import remains, rootfs
 from synod.lab.cluster import Lab
@@ -72,9 +73,9 @@ def _perform(story: Story, narrator: Narrator, deb: Path, output: Path) -> int:
         if story.acts:
             story.moments = scene.moments(story.acts[0].begin)
             story.marks = scene.marks(story.acts[0].begin)
-            story.visits = stage.read_visits(play.output)
+            story.visits = read_visits(play.output)
     picture = output / "timeline.svg"
-    picture.write_text(timeline.render(story), encoding="utf-8")
+    picture.write_text(page.render(story), encoding="utf-8")
     took = time.monotonic() - begin
     if not failure and took >= _LIMIT_SEC:
         failure = f"the demo took longer than {_LIMIT_SEC:g} s"

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from demo.record import Gap, Mark, Moment, Step, Turn
+from harness.witness import journal
 from synod.base.messages import MessageId
-from witness import journal
 
 _STEPS: Final = {
     journal.STARTING: Step.STARTING,

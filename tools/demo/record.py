@@ -8,7 +8,7 @@ can be compared. Decides nothing.
 from dataclasses import dataclass, field
 from enum import Enum
 
-from witness.silence import Silence
+from harness.witness.silence import Silence
 
 OUTSIDE = "outside"
 

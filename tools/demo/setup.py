@@ -7,9 +7,9 @@ two lines.
 
 import json
 
-from demo.narrator import Narrator
+from demo.console import Narrator
 from demo.record import Command
-from demo.stage import DB, NODES, UNITS, WEB, Stage
+from demo.testbed import DB, NODES, UNITS, WEB, Stage
 from synod.base.errors import SynodError
 
 DATABASE_CONF = "/etc/postgresql/15/main/conf.d/demo.conf"

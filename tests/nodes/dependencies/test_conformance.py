@@ -7,10 +7,10 @@ tests/scenarios/test_conformance.py has the whole matrix, in the simulated clust
 
 import pytest
 
-from conformance.judge import difference, read
 from conformance.matrix import cells
+from conformance.outcome import difference, read
 from conformance.reasons import intended
-from conformance.stage import play_across
+from conformance.runner import play_across
 from tests.nodes.conftest import ONE_RELEASE, Cluster
 from tests.paths import GOLDEN
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from faults_phases.cells import FAULTS
-from faults_phases.judge import complaints
-from faults_phases.stage import Stage
+from faults.phases.cells import FAULTS
+from faults.phases.checks import complaints
+from faults.phases.runner import Stage
 from tests.nodes.conftest import ONE_RELEASE, Cluster
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]

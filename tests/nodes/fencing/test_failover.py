@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from harness.witness.stamps import Copy, copies, install, overlaps
 from synod.lab.cluster import Lab
 from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
-from witness.stamps import Copy, copies, install, overlaps
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
 

@@ -3,7 +3,7 @@
 
 import os
 
-from faults_log.member import embedded, main
+from faults.log.member import embedded, main
 
 if __name__ == "__main__":
     os.fdatasync = lambda descriptor: None

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A member that answers reads from what it happens to know."""
 
-from faults_log.member import embedded, main
+from faults.log.member import embedded, main
 from synod.base.usec import Usec
 from synod.log.runtime.driver import Driver
 from synod.log.runtime.ordered import BEGINNING, TIMEOUT_USEC, Position

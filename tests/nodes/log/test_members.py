@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from faults_log.engines import Embedded, Etcd
-from faults_log.kinds import KINDS, Kind
-from faults_log.recorder import Recorder, drawn
-from faults_log.stage import stage
+from faults.log.engines import Embedded, Etcd
+from faults.log.kinds import KINDS, Kind
+from faults.log.members import stage
+from faults.log.recorder import Recorder, drawn
 
 pytestmark = pytest.mark.system
 

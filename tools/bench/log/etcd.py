@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""etcd, Debian's package with its defaults; TLS with client certificates between all."""
+
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import ClassVar, Final
+
+from bench.log import etcd_proposer
+from bench.log.figures import PEER
+from bench.log.hosts import NODES, Site
+from bench.log.system import Rig
+from synod.lab import process
+
+PACKAGE: Final = "etcd-server"
+_PEER_PORT: Final = 2380
+_DOWNLOAD_SEC: Final = 120.0
+# Unpacked and not installed: the package would start a server of its own on this machine.
+_DOWNLOAD: Final = """set -e
+cd "$1"
+apt-get download "$2" || { apt-get update; apt-get download "$2"; }
+dpkg-deb --extract "$2"_*.deb .
+"""
+
+
+def program(directory: Path) -> Path:
+    """Return etcd's program, unpacked below ``directory``; raise SynodError when it cannot be had."""
+    path = directory / "usr/bin/etcd"
+    if not path.exists():
+        directory.mkdir(parents=True, exist_ok=True)
+        process.run(("sh", "-c", _DOWNLOAD, "sh", str(directory), PACKAGE), timeout=_DOWNLOAD_SEC,
+                    what=f"download {PACKAGE}")
+    return path
+
+
+class Etcd(Rig):
+    """Three servers, and a client beside each."""
+
+    system: ClassVar[str] = PEER
+    driven: ClassVar[str] = "by a client on the same machine: one HTTP/2 connection, pipelined, in Python"
+
+    def __init__(self, site: Site, server: Path) -> None:
+        """Prepare; ``server`` is etcd's program."""
+        super().__init__(site)
+        self._server = server
+
+    def start_node(self, node: str) -> None:
+        """Start the server, and the proposer once it can be asked."""
+        start_server(self.site, node, self._server, self.site.disk(node) / "data")
+        self.start_proposer(node, "bench.log.etcd_proposer", self.site.address(node))
+
+    def leader(self) -> str:
+        """Return the one that leads, if all know a leader."""
+        return leader_of([str(self.order(node, "role")) for node in NODES])
+
+
+def start_server(site: Site, node: str, server: Path, data: Path) -> subprocess.Popen[bytes]:
+    """Start etcd's program on a machine, with its log in the file ``log`` there."""
+    disk, address = site.disk(node), site.address(node)
+    client, peer = f"https://{address}:{etcd_proposer.PORT}", f"https://{address}:{_PEER_PORT}"
+    identity = {"cert-file": disk / "tls/node.pem", "key-file": disk / "tls/node.pem",
+                "trusted-ca-file": disk / "tls/authority.pem", "client-cert-auth": "true"}
+    servers = (f"{one}=https://{site.address(one)}:{_PEER_PORT}" for one in NODES)
+    options = {
+        "name": node, "data-dir": data, "logger": "zap", "log-level": "error",
+        "listen-client-urls": client, "advertise-client-urls": client,
+        "listen-peer-urls": peer, "initial-advertise-peer-urls": peer,
+        "initial-cluster": ",".join(servers),
+        **identity, **{f"peer-{key}": value for key, value in identity.items()},
+    }
+    with (disk / "log").open("ab") as log:
+        return site.run(node, (str(server), *(f"--{key}={value}" for key, value in options.items())),
+                        stdout=log, stderr=subprocess.STDOUT)
+
+
+def leader_of(roles: Sequence[str]) -> str:
+    """Return the one that leads, by the roles of all in order; nothing if not all know a leader."""
+    return NODES[roles.index("leader")] if sorted(roles) == ["follower", "follower", "leader"] else ""

@@ -1,0 +1,23 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The embedded log, with its defaults."""
+
+from typing import ClassVar
+
+from bench.log.figures import OURS
+from bench.log.hosts import NODES
+from bench.log.system import Rig, agreed
+
+
+class Ours(Rig):
+    """Three processes, each a member with the proposers inside."""
+
+    system: ClassVar[str] = OURS
+    driven: ClassVar[str] = "in its own process, as the agent does; asyncio tasks that await append()"
+
+    def start_node(self, node: str) -> None:
+        """Start the member."""
+        self.start_proposer(node, "bench.log.member", *(f"{one}={self.site.address(one)}" for one in NODES))
+
+    def leader(self) -> str:
+        """Return the leader that all members name."""
+        return agreed([str(self.order(node, "leader")) for node in NODES])

@@ -1,0 +1,83 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What annotated units cost a node on which nothing happens, by the kernel's own figures."""
+
+import os
+import time
+from pathlib import Path
+from typing import Final
+
+from bench.ordering.figures import Idle
+from bench.ordering.shapes import NODES, Unit
+from bench.ordering.testbed import Rig
+from harness.agent import wait_reported
+from synod.base.errors import SynodError
+
+UNITS: Final = 1000
+WATCH_SEC: Final = 30.0
+_REST_SEC: Final = 2.0
+_REST_SHARE: Final = 0.1
+"""Of a processor: whoever uses less has read all that is new."""
+_MANAGER: Final = 1
+
+
+def measure(rig: Rig) -> Idle:
+    """Give the leader many units, for it has the most to do; look on while nothing is asked of anybody."""
+    status = rig.ask("status")
+    leader = status["leader"]
+    agents = {node: _agent(rig, node) for node in NODES}
+    processes = (agents[leader], _process(rig, leader, _MANAGER))
+    _settle(rig, processes)
+    before = [_memory_kb(process) for process in processes]
+    units = [Unit(name=f"idle{number}.service", node=leader) for number in range(UNITS)]
+    rig.write(leader, {unit.name: unit.annotated() for unit in units})
+    wait_reported(rig.lab, [leader], (unit.name for unit in units))
+    _settle(rig, processes)
+    after = [_memory_kb(process) for process in processes]
+    reloads = _reloads(rig, leader)
+    if not reloads:
+        raise SynodError("the journal does not say when unit files were read")
+    began = {node: _cpu_sec(agent) for node, agent in agents.items()}
+    time.sleep(WATCH_SEC)
+    percent = {node: 100 * (_cpu_sec(agent) - began[node]) / WATCH_SEC for node, agent in agents.items()}
+    if rig.ask("status")["term"] != status["term"]:
+        raise SynodError("there was an election while nothing was to happen")
+    agent_kb, manager_kb = ((late - early) / UNITS for early, late in zip(before, after, strict=True))
+    return Idle(units=UNITS, cpu_percent=percent.pop(leader), follower_cpu_percent=max(percent.values()),
+                reloads=_reloads(rig, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
+
+
+def _agent(rig: Rig, node: str) -> Path:
+    said = rig.run(node, "systemctl", "show", "--property=MainPID", "--value", "synod.service")
+    return _process(rig, node, int(said))
+
+
+def _process(rig: Rig, node: str, pid: int) -> Path:
+    """Return the folder of a process, by its number on the node."""
+    return Path(f"/proc/{rig.lab.pid(node)}/root/proc/{pid}")
+
+
+def _settle(rig: Rig, processes: tuple[Path, ...]) -> None:
+    """Wait until all of them are idle."""
+
+    def are_idle() -> bool:
+        before = sum(map(_cpu_sec, processes))
+        time.sleep(_REST_SEC)
+        return sum(map(_cpu_sec, processes)) - before < _REST_SHARE * _REST_SEC
+
+    rig.wait(are_idle, "the leader has read its units")
+
+
+def _cpu_sec(process: Path) -> float:
+    """Return the processor time of a process: fields 14 and 15 of proc_pid_stat(5)."""
+    fields = (process / "stat").read_text(encoding="utf-8").rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def _memory_kb(process: Path) -> int:
+    lines = (process / "status").read_text(encoding="utf-8").splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
+
+
+def _reloads(rig: Rig, node: str) -> int:
+    said = rig.run(node, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
+    return sum(line.startswith("Reloading") for line in said.splitlines())

@@ -1,0 +1,76 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""What the runs showed: a line of JSON for each, a table for people, one JSON object at the end. Pure."""
+
+import json
+import statistics
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass
+
+from harness.witness import silence
+from synod.sim.core.history import Operation
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Run:
+    """One thing that happened to one log."""
+
+    number: int
+    engine: str
+    kind: str
+    text: str
+    node: str
+    leader: str
+    operations: int
+    """Calls of clients that may have had an effect."""
+    unknown: int
+    """Those whose outcome nobody ever learned."""
+    still_sec: float | None
+    """The longest time in which no client anywhere was answered; None: there was no answer afterwards."""
+    wrong: tuple[str, ...] = ()
+    """What ought not to be."""
+
+    @property
+    def is_good(self) -> bool:
+        """Whether everything was as promised."""
+        return not self.wrong
+
+    def line(self) -> str:
+        """Return the run as a line of JSON."""
+        return json.dumps(asdict(self))
+
+
+def stillness(operations: Iterable[Operation], begin: int) -> float | None:
+    """Return for how many seconds nobody was answered around or after ``begin``."""
+    found = silence.longest(sorted(one.ended for one in operations if one.ended is not None), begin)
+    return round(found.seconds, 3) if found is not None else None
+
+
+def table(runs: Sequence[Run]) -> list[str]:
+    """Return the lines of the table, by engine and kind; seconds are medians and maxima."""
+    head = (f"{'what happened':<34} {'engine':<8} {'runs':>4} {'bad':>4} {'calls':>7} {'unknown':>7}"
+            f" {'still':>7} {'max':>7}")
+    lines = [head, "-" * len(head)]
+    for engine, kind in dict.fromkeys((run.engine, run.kind) for run in runs):
+        group = [run for run in runs if (run.engine, run.kind) == (engine, kind)]
+        still = [run.still_sec for run in group if run.still_sec is not None]
+        shown = f"{statistics.median(still):>7.3f} {max(still):>7.3f}" if still else ""
+        bad, calls = sum(not run.is_good for run in group), sum(run.operations for run in group)
+        lines.append(f"{group[0].text:<34} {engine:<8} {len(group):>4} {bad:>4} {calls:>7}"
+                     f" {sum(run.unknown for run in group):>7} {shown}".rstrip())
+    return lines
+
+
+def result(runs: Sequence[Run]) -> str:
+    """Return the last line."""
+    figures: dict[str, float | int] = {
+        "runs": len(runs),
+        "bad_runs": sum(not run.is_good for run in runs),
+        "operations": sum(run.operations for run in runs),
+        "unknown": sum(run.unknown for run in runs),
+    }
+    for engine in dict.fromkeys(run.engine for run in runs):
+        still = [run.still_sec for run in runs if run.engine == engine and run.still_sec is not None]
+        if still:
+            figures[f"still_{engine}_median_s"] = round(statistics.median(still), 3)
+            figures[f"still_{engine}_max_s"] = max(still)
+    return json.dumps({"bench": "faults-log", "figures": figures})

@@ -1,0 +1,310 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Plays one fault on three real nodes, in all phases at once, and writes down what was seen.
+
+Decides when to look, not what ought to be seen. The order of starts and stops is what PID 1 of each node
+wrote, on the one clock of all nodes; it is read from the nodes' disks.
+"""
+
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, Final
+
+from faults.phases import cells
+from faults.phases.cells import ALL, DB, HOMES, LATE, NODES, OTHER, PHASES, RETURNING, STOPPING
+from faults.phases.checks import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outcome, Step, stall_sec
+from harness import agent
+from harness.witness import journal
+from synod.base.errors import SynodError, TimedOutError
+from synod.lab import process
+from synod.lab.cluster import Lab
+
+Roles = dict[cells.Phase, tuple[str, ...]]
+Typed = dict[cells.Phase, list[Future[Answer]]]
+
+UNITS: Final = {phase.unit(role): (phase, role) for phase in PHASES for role in ALL}
+_STATES: Final = {
+    journal.STARTING: STARTING, journal.STARTED: UP, journal.STOPPING: STOPPING_NOW, journal.STOPPED: DOWN,
+    journal.INACTIVE: DOWN, journal.ENDED: DOWN, journal.FAILED: DOWN,
+}  # fmt: skip
+_TEMPLATES: Final = tuple(f"synod-{name}@*" for name in ("gate", "await", "hold", "mirror", "bound"))
+_ANSWER_SEC: Final = 60.0
+"""When a command is given up: longer than any answer may take."""
+_COMMAND_SEC: Final = 30.0
+_SETTLE_SEC: Final = 60.0
+_CHANGE_SEC: Final = 20.0
+"""How long is waited for what ought to run."""
+_REST_SEC: Final = 0.5
+"""How long that has to last."""
+_POLL_SEC: Final = 0.1
+_ELECTIONS: Final = 20
+_STALL_SEC: Final = 1.0
+"""Half of what a lease may go without renewal before units stop; an election may take the other half."""
+_TRIES: Final = 3
+
+
+class _MissedError(SynodError):
+    """The commands took too long to be under way at the same time."""
+
+
+class Stage:
+    """A cluster to which things happen."""
+
+    def __init__(self, lab: Lab) -> None:
+        self._lab = lab
+        self._pool = ThreadPoolExecutor(4 * len(PHASES))
+        self._struck = 0.0
+        self._losses: list[tuple[cells.Phase, Step]] = []
+
+    def install(self) -> None:
+        """Let the nodes, which are a cluster, know the units."""
+        files = cells.unit_files()
+
+        def write(node: str) -> None:
+            place = Path(f"/proc/{self._lab.pid(node)}/root/etc/systemd/system")
+            for name, text in files.items():
+                (place / name).write_text(text, encoding="utf-8")
+            self._run(node, "systemctl", "daemon-reload")
+
+        list(self._pool.map(write, NODES))
+        self._wait(lambda: all(map(self._is_known, files)), "the cluster knows all units")
+
+    def clear(self) -> None:
+        """Stop all units, and remove their files."""
+        for unit in UNITS:
+            self._ask("stop", unit=unit)
+        self._running(dict.fromkeys(PHASES, ()))
+        script = 'cd /etc/systemd/system && rm "$@" && systemctl daemon-reload'
+        list(self._pool.map(lambda node: self._run(node, "sh", "-c", script, "sh", *UNITS), NODES))
+
+    def play(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
+        """Let a fault happen, repair it, and return what came of every phase.
+
+        When a node stands still its lease runs out, as it should: then all is done again.
+        """
+        for _ in range(_TRIES):
+            try:
+                outcomes = self._play(fault)
+                stood = max(stall_sec(outcome.steps) for outcome in outcomes.values())
+                if stood < _STALL_SEC:
+                    return outcomes
+                trouble = f"a node stood still for {stood:.1f} s"
+            except _MissedError as error:
+                trouble = str(error)
+            print(f"{fault.text}: again, since {trouble}", flush=True)
+        raise SynodError("this machine is too busy: its nodes stand still again and again")
+
+    def _play(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
+        self._prepare(fault.leader)
+        since, lives = time.time(), [self._lives()]
+        typed = self._take_places()
+        self._strike(fault)
+        typed[LATE] = self._type(LATE, dark=fault.darkens)
+        answers = {phase: tuple(one.result() for one in typed[phase]) for phase in PHASES}
+        time.sleep(max(0.0, self._struck + cells.LOSS_SEC - time.time()))
+        meanwhile = self._running({phase: cells.expected(phase, fault).runs for phase in PHASES})
+        lives.append(self._lives())
+        self._repair()
+        after = self._running({phase: phase.after for phase in PHASES})
+        lives.append(self._lives())
+        left, stopped, steps = self._left(), self._stopped(), self._steps(since)
+        self._run(OTHER, "systemctl", "start", STOPPING.unit(DB))
+        revived = self._running(dict.fromkeys(PHASES, ALL))
+        return {
+            phase: Outcome(
+                answers=answers[phase],
+                meanwhile=meanwhile[phase],
+                after=after[phase],
+                restarted=tuple(role for role in ALL if _has_changed(phase.unit(role), lives)),
+                stopped=tuple(role for role in ALL if phase.unit(role) in stopped),
+                revived=revived[phase],
+                left=tuple(text for text in left if f"{phase.name}-" in text),
+                struck=self._struck,
+                steps=tuple(steps[phase]),
+            )
+            for phase in PHASES
+        }
+
+    def testimony(self, node: str) -> str:
+        """Return all that a node's journal has since the commands of the last fault were typed."""
+        place = journal.directory(self._lab.state, node)
+        argv = ("journalctl", f"--directory={place}", "--output=short-precise", "--no-pager", "--quiet",
+                f"--since=@{int(self._struck) - cells.START_SEC}")  # fmt: skip
+        return process.run(argv, timeout=_COMMAND_SEC, what=f"read the journal of {node}")
+
+    # Before
+
+    def _prepare(self, leader: str) -> None:
+        """Bring every phase to where it begins, under a leader."""
+        self._wait(self._is_settled, "all nodes take part")
+        for unit in (phase.unit(role) for phase in PHASES if not phase.is_up for role in ALL):
+            self._ask("stop", unit=unit)
+        self._run(OTHER, "systemctl", "start", *(phase.unit(role) for phase in PHASES if phase.is_up
+                                                 for role in (cells.WEB, cells.BOUND)))  # fmt: skip
+        for _ in range(_ELECTIONS):
+            if leader in ("", self._leader()):
+                break
+            self._kill_agent(self._leader())
+            self._wait(self._is_settled, "all nodes take part")
+        else:
+            raise SynodError(f"leadership does not come to {leader}")
+        wanted = {phase: ALL if phase.is_up else () for phase in PHASES}
+        if self._running(wanted) != wanted:
+            raise SynodError("the units are not where the phases begin")
+
+    def _take_places(self) -> Typed:
+        """Type all commands but the late ones; return when each phase has come to its moment."""
+        typed = {RETURNING: self._type(RETURNING)}
+        self._wait(lambda: self._is_at_its_moment(RETURNING), "the restarted provider starts again")
+        others = [phase for phase in PHASES if phase not in (RETURNING, LATE)]
+        typed |= {phase: self._type(phase) for phase in others}
+        timed = [phase for phase in (*others, RETURNING) if phase.moment[0]]
+        if not process.wait_until(lambda: all(map(self._is_at_its_moment, timed)), timeout=cells.START_SEC,
+                                  poll=_POLL_SEC):  # fmt: skip
+            raise _MissedError("not all phases came to their moments at once")
+        return typed
+
+    def _is_at_its_moment(self, phase: cells.Phase) -> bool:
+        role, state = phase.moment
+        return self._show(HOMES[role], [phase.unit(role)])[phase.unit(role)][0] == state
+
+    def _type(self, phase: cells.Phase, *, dark: str = "") -> list[Future[Answer]]:
+        return [self._pool.submit(self._answer, command.node, command.verb,
+                                  [phase.unit(role) for role in command.roles])
+                for command in phase.commands if command.node != dark]  # fmt: skip
+
+    def _answer(self, node: str, verb: str, units: Iterable[str]) -> Answer:
+        begun, status = time.time(), None
+        with self._lab.popen(node, ["systemctl", verb, *units], stderr=subprocess.DEVNULL) as command:
+            try:
+                status = command.wait(timeout=_ANSWER_SEC)
+            except subprocess.TimeoutExpired:
+                command.kill()
+        return Answer(node=node, status=status, took_sec=round(time.time() - max(begun, self._struck), 3))
+
+    # The fault
+
+    def _strike(self, fault: cells.Fault) -> None:
+        self._losses.clear()
+        self._struck = time.time()
+        list(self._pool.map(self._kill_agent, fault.kills))
+        if fault.darkens:
+            self._lab.kill(fault.darkens)
+            now = time.time()
+            self._losses += [(phase, Step(when=now, role=role, state=DOWN)) for phase, role in UNITS.values()
+                             if HOMES[role] == fault.darkens]  # fmt: skip
+        for source, target in fault.cuts:
+            self._lab.cut(source, target, one_way=True)
+
+    def _repair(self) -> None:
+        self._lab.heal()
+        for node in NODES:
+            self._lab.boot(node)
+        self._wait(self._is_settled, "all nodes take part again")
+
+    def _kill_agent(self, node: str) -> None:
+        self._run(node, "systemctl", "kill", "--kill-whom=main", "--signal=KILL", "synod.service")
+
+    # What is seen
+
+    def _running(self, wanted: Mapping[cells.Phase, tuple[str, ...]]) -> Roles:
+        """Return what runs, once that is what is wanted and lasts, or never will be."""
+        deadline, since = time.monotonic() + _CHANGE_SEC, None
+        while True:
+            states = {unit: state for unit, (state, _) in self._lives().items()}
+            found = {phase: tuple(role for role in ALL if states.get(phase.unit(role)) == "active")
+                     for phase in PHASES}  # fmt: skip
+            now, is_good = time.monotonic(), all(set(found[phase]) == set(wanted[phase]) for phase in PHASES)
+            since = (since or now) if is_good else None
+            if (since is not None and now - since > _REST_SEC) or now > deadline:
+                return found
+            time.sleep(_POLL_SEC)
+
+    def _lives(self) -> dict[str, tuple[str, str]]:
+        """Return state and invocation of every unit whose node is on."""
+        found: dict[str, tuple[str, str]] = {}
+        for node in dict.fromkeys(HOMES.values()):
+            if self._lab.is_on(node):
+                found |= self._show(node, [unit for unit, (_, role) in UNITS.items() if HOMES[role] == node])
+        return found
+
+    def _show(self, node: str, units: list[str]) -> dict[str, tuple[str, str]]:
+        shown = self._run(node, "systemctl", "show", "--property=Id,ActiveState,InvocationID", *units)
+        rows = [dict(line.split("=", 1) for line in text.splitlines()) for text in shown.split("\n\n")]
+        return {row["Id"]: (row["ActiveState"], row.get("InvocationID", "")) for row in rows}
+
+    def _left(self) -> list[str]:
+        """List jobs and waiters that do not end by themselves."""
+        found: list[str] = []
+
+        def is_clean() -> bool:
+            found[:] = [f"{node}: {line}" for node in NODES for line in self._leftovers(node)]
+            return not found
+
+        process.wait_until(is_clean, timeout=_CHANGE_SEC, poll=_POLL_SEC)
+        return found
+
+    def _leftovers(self, node: str) -> list[str]:
+        jobs = self._run(node, "systemctl", "list-jobs", "--no-legend").splitlines()
+        ours = self._run(node, "systemctl", "list-units", "--all", "--plain", "--no-legend", *_TEMPLATES)
+        rows = [line.split() for line in ours.splitlines()]
+        waiters = [f"{row[0]} is {row[2]}" for row in rows if row[2].endswith("ing")]
+        holds = [row[0] for row in rows if row[0].startswith("synod-hold@") and row[2] == "active"]
+        held = [name.partition("@")[2].removesuffix(".service") for name in holds]
+        shown = self._show(node, held) if held else {}
+        return [*jobs, *waiters, *(f"the hold of {unit}" for unit in held if shown[unit][0] != "active")]
+
+    def _stopped(self) -> list[str]:
+        return [row["unit"] for row in self._ask("list-units") if row["desired"] == "stopped"]
+
+    def _steps(self, since: float) -> dict[cells.Phase, list[Step]]:
+        """Return what PID 1 did to the units where they belong, and what a power loss did."""
+        found: dict[cells.Phase, list[Step]] = {phase: [] for phase in PHASES}
+        for phase, step in self._losses:
+            found[phase].append(step)
+        matches = ("_PID=1", *(f"UNIT={unit}" for unit in UNITS), *(f"MESSAGE_ID={one}" for one in _STATES))
+        for node in dict.fromkeys(HOMES.values()):
+            self._run(node, "journalctl", "--sync")
+            place = journal.directory(self._lab.state, node)
+            text = process.run(journal.reader(place, int(since * 1e6), *matches), timeout=_COMMAND_SEC,
+                               what=f"read the journal of {node}")  # fmt: skip
+            for entry in journal.entries(text):
+                (phase, role), when = UNITS[entry["UNIT"]], journal.stamp(entry) / 1e6
+                if HOMES[role] == node and when >= since and not journal.is_skipped(entry):
+                    found[phase].append(Step(when=when, role=role, state=_STATES[entry["MESSAGE_ID"]]))
+        return found
+
+    # The cluster
+
+    def _is_known(self, unit: str) -> bool:
+        return set(NODES) <= set(self._ask("show", unit=unit).get("reports", ()))
+
+    def _is_settled(self) -> bool:
+        """Whether all nodes are there by the word of each, and follow one leader."""
+        try:
+            states = [row["state"] for node in NODES for row in agent.ask(self._lab, node, "list-nodes")]
+            leaders = {agent.ask(self._lab, node, "status").get("leader") for node in NODES}
+        except (OSError, SynodError):
+            return False
+        return states == ["online"] * len(NODES) ** 2 and len(leaders) == 1 and leaders <= {*NODES}
+
+    def _leader(self) -> str:
+        return str(self._ask("status").get("leader"))
+
+    def _ask(self, method: str, **parameters: str) -> Any:
+        return agent.ask(self._lab, OTHER, method, **parameters)
+
+    def _run(self, node: str, *argv: str) -> str:
+        return self._lab.exec(node, argv, timeout=_COMMAND_SEC).stdout.strip()
+
+    def _wait(self, condition: Callable[[], bool], what: str, timeout: float = _SETTLE_SEC) -> None:
+        if not process.wait_until(condition, timeout=timeout, poll=_POLL_SEC):
+            raise TimedOutError(f"not within {timeout:g} s: {what}")
+
+
+def _has_changed(unit: str, lives: list[dict[str, tuple[str, str]]]) -> bool:
+    """Whether a unit ran at each look, and not all the time."""
+    seen = [life.get(unit, ("", "")) for life in lives]
+    return all(state == "active" for state, _ in seen) and len(set(seen)) > 1

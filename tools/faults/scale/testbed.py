@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""Three nodes without fence devices, and groups of exclusive units that may run on any of them."""
+
+import contextlib
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+from faults.scale.checks import Census
+from harness import agent
+from synod.lab.cluster import Lab
+
+NODES: Final = ("node1", "node2", "node3")
+GROUP: Final = 50
+"""Units of which one needs all others."""
+LIMIT_SEC: Final = 120.0
+
+_UNIT: Final = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n[X-Synod]\n"
+
+
+class Stage:
+    """The nodes of a lab that are a cluster."""
+
+    def __init__(self, lab: Lab, count: int, load: int = 0) -> None:
+        self.lab = lab
+        self.timeout_sec = LIMIT_SEC * (1 + load / len(NODES))
+        """Until an event counts as stuck: each busy loop takes as much of the processors as a PID 1."""
+        self.units = [f"crowd{number}.service" for number in range(count)]
+        self.heads = self.units[::GROUP]
+
+    def install(self) -> None:
+        """Write the unit files, and wait until the cluster knows them."""
+        files = dict.fromkeys(self.units, _UNIT)
+        for first in range(0, len(self.units), GROUP):
+            names = " ".join(self.units[first + 1 : first + GROUP])
+            files[self.units[first]] += f"Requires={names}\nAfter={names}\n"
+        files |= {f"probe-{node}.service": f"{_UNIT}Nodes={node}\n" for node in NODES}
+        for node in NODES:
+            directory = self._path(node, "etc/systemd/system")
+            for name, text in files.items():
+                (directory / name).write_text(text, encoding="utf-8")
+        self.run(NODES, "systemctl daemon-reload")
+        agent.wait_reported(self.lab, NODES, files)
+
+    def say(self, verb: str, units: Sequence[str]) -> None:
+        """Start or stop units for the cluster, without waiting for them."""
+        for unit in units:
+            agent.ask(self.lab, NODES[0], verb, unit=unit)
+
+    def run(self, nodes: Sequence[str], line: str) -> None:
+        """Type a line on some nodes at once; raise SynodError when it fails."""
+        with ThreadPoolExecutor(len(NODES)) as pool:
+            list(pool.map(lambda node: self.lab.exec(node, ("sh", "-c", line), timeout=LIMIT_SEC), nodes))
+
+    def probe(self, nodes: Sequence[str]) -> None:
+        """Wait until these nodes serve: a unit of their own starts, and stops again."""
+        self.run(nodes, "set -e; for how in start is-active stop; do systemctl $how probe-$(uname -n); done")
+
+    @property
+    def leader(self) -> str:
+        """Who leads, by the word of a node that is on."""
+        return str(agent.ask(self.lab, next(filter(self.lab.is_on, NODES)), "status")["leader"])
+
+    def census(self) -> Census:
+        """Say what runs, by the links that PID 1 keeps for the journal: to ask it would keep it busy."""
+        found = {}
+        for node in filter(self.lab.is_on, NODES):
+            for link in self._path(node, "run/systemd/units").glob("invocation:crowd*"):
+                with contextlib.suppress(FileNotFoundError):  # it has just ended
+                    found[node, link.name.partition(":")[2]] = str(link.readlink())
+        return found
+
+    def _path(self, node: str, path: str) -> Path:
+        return Path(f"/proc/{self.lab.pid(node)}/root/{path}")
