@@ -101,10 +101,10 @@ class FaultCluster:
     def inject_fault(self) -> None:
         for node in self.fault.kills:
             self.world[node].kill_agent()
-        if self.fault.darkens:
-            self.world[self.fault.darkens].power_cut()
+        if self.fault.powers_off:
+            self.world[self.fault.powers_off].power_cut()
             for phase, role in self.roles.values():
-                if HOMES[role] == self.fault.darkens:
+                if HOMES[role] == self.fault.powers_off:
                     self.steps[phase].append(Step(when=self.world.clock.now / SEC, role=role, state=DOWN))
         for source, target in self.fault.cuts:
             self.world.network.cut_one_way(NodeName(source), NodeName(target))
@@ -126,15 +126,15 @@ class FaultCluster:
         )
         world.run(200 * MSEC)
         assert self.state(*_moment(RETURNING)) == RETURNING.moment[1]
-        struck = world.clock.now
+        injected_at = world.clock.now
         self.inject_fault()
         typed |= self.type(LATE)
         world.run((TIMEOUT_SEC + STOP_SEC + 1) * SEC)
-        answers = {phase: tuple(_answer(call, struck) for call in typed[phase]) for phase in PHASES}
+        answers = {phase: tuple(_answer(call, injected_at) for call in typed[phase]) for phase in PHASES}
         meanwhile = self.running()
         world.network.heal_all()
-        if self.fault.darkens:
-            world[self.fault.darkens].power_on()
+        if self.fault.powers_off:
+            world[self.fault.powers_off].power_on()
         world.run(int(LOSS_SEC + START_SEC) * SEC)
         after = self.running()
         restarted = {phase: self._restarted(phase, meanwhile[phase], after[phase]) for phase in PHASES}
@@ -153,7 +153,7 @@ class FaultCluster:
                 stopped=stopped[phase],
                 revived=revived[phase],
                 left=left[phase],
-                struck=struck / SEC,
+                injected_at=injected_at / SEC,
                 steps=steps[phase],
             )
             for phase in PHASES
@@ -187,8 +187,8 @@ def _moment(phase: Phase) -> tuple[Phase, str]:
     return phase, phase.moment[0]
 
 
-def _answer(call: Call, struck: int) -> Answer:
-    took = (call.ended - max(call.begun, struck)) / SEC
+def _answer(call: Call, injected_at: int) -> Answer:
+    took = (call.ended - max(call.begun, injected_at)) / SEC
     return Answer(node=call.node, status=call.status, took_sec=took)
 
 

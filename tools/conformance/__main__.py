@@ -18,7 +18,7 @@ from conformance import outcome
 from conformance.matrix import Cell, cells
 from conformance.outcome import Outcome
 from conformance.reasons import intended
-from conformance.runner import form, play_across, play_alone
+from conformance.runner import form, run_across, run_alone
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 
@@ -38,8 +38,8 @@ def alone(release: str, todo: Sequence[Cell]) -> dict[Cell, Outcome]:
     """Play cells on one node."""
     with Lab("conformance") as lab:
         lab.up(nodes=1, release=release)
-        played = (play_alone(lab, batch, "node1") for batch in batches(todo))
-        return {cell: found for outcomes in played for cell, found in outcomes.items()}
+        results = (run_alone(lab, batch, "node1") for batch in batches(todo))
+        return {cell: found for outcomes in results for cell, found in outcomes.items()}
 
 
 def across(release: str, deb: Path, todo: Sequence[Cell]) -> dict[Cell, Outcome]:
@@ -47,8 +47,8 @@ def across(release: str, deb: Path, todo: Sequence[Cell]) -> dict[Cell, Outcome]
     with Lab("conformance") as lab:
         lab.up(nodes=3, release=release, deb=deb)
         form(lab)
-        played = (play_across(lab, batch) for batch in batches(todo))
-        return {cell: found for outcomes in played for cell, found in outcomes.items()}
+        results = (run_across(lab, batch) for batch in batches(todo))
+        return {cell: found for outcomes in results for cell, found in outcomes.items()}
 
 
 def compare(one: dict[Cell, Outcome], other: dict[Cell, Outcome], known: dict[str, Outcome]) -> int:

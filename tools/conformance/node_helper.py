@@ -37,7 +37,7 @@ def show(unit, name):
     return systemctl("show", "-p", name, "--value", unit).stdout.strip()
 
 
-def act(verb, *units):
+def apply(verb, *units):
     """Return when it began, and the exit status."""
     begun = time.time()
     if verb == "kill":
@@ -104,14 +104,14 @@ def journal(since):
     return told
 
 
-WORDS = {"act": act, "write": write, "clear": clear, "states": states, "journal": journal}
+TASKS = {"apply": apply, "write": write, "clear": clear, "states": states, "journal": journal}
 
 
 def main():
     """Do what is asked for."""
     tasks = json.load(sys.stdin)
     with ThreadPoolExecutor(WORKERS) as pool:
-        json.dump(list(pool.map(lambda task: WORDS[task[0]](*task[1:]), tasks)), sys.stdout)
+        json.dump(list(pool.map(lambda task: TASKS[task[0]](*task[1:]), tasks)), sys.stdout)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from synod.lab.cluster import Lab
 
 MEMBERS: Final = ("node1", "node2", "node3")
 """Where db, web and app run in the cluster."""
-HANDS: Final = (Path(__file__).parent / "node_helper.py").read_text()
+HELPER: Final = (Path(__file__).parent / "node_helper.py").read_text()
 REST_SEC: Final = 2.0
 """How long nothing may change before all is said to have settled."""
 END_SEC: Final = 6.0
@@ -43,7 +43,7 @@ class World:
         """Let every node do its tasks, and return what came of them."""
 
         def ask(node: str) -> list[Any]:
-            argv = ("python3", "-c", HANDS)
+            argv = ("python3", "-c", HELPER)
             done = self._lab.exec(node, argv, stdin=json.dumps(tasks[node]), timeout=timeout)
             found: list[Any] = json.loads(done.stdout)
             return found
@@ -68,16 +68,16 @@ class World:
         """Start units where they belong."""
         tasks: dict[str, list[Task]] = {node: [] for node in self.nodes}
         for cell, role in pairs:
-            tasks[self._node_of[role]].append(("act", "start", cell.unit(role)))
+            tasks[self._node_of[role]].append(("apply", "start", cell.unit(role)))
         self.do(tasks)
 
-    def act(self, cells: Sequence[Cell]) -> None:
+    def apply(self, cells: Sequence[Cell]) -> None:
         """Let the event of each cell happen."""
         asked: dict[str, list[Cell]] = {node: [] for node in self.nodes}
         for cell in cells:
             asked[self._node_of[cell.acted_on[-1]]].append(cell)
         tasks = {
-            node: [("act", cell.event.verb, *map(cell.unit, cell.acted_on)) for cell in there]
+            node: [("apply", cell.event.verb, *map(cell.unit, cell.acted_on)) for cell in there]
             for node, there in asked.items()
         }
         for node, found in self.do(tasks).items():
@@ -147,30 +147,30 @@ def form(lab: Lab) -> None:
         lab.exec(node, ("synodctl", "join", first, "--token", token))
 
 
-def play_alone(lab: Lab, cells: Sequence[Cell], node: str) -> dict[Cell, Outcome]:
+def run_alone(lab: Lab, cells: Sequence[Cell], node: str) -> dict[Cell, Outcome]:
     """Play cells on one node that belongs to no cluster."""
     world = World(lab, [node] * len(ROLES))
     world.install(cells, is_cluster=False)
-    outcomes = _play(world, cells)
+    outcomes = _run(world, cells)
     world.clear(cells)
     return outcomes
 
 
-def play_across(lab: Lab, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
+def run_across(lab: Lab, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
     """Play cells on the members of a cluster."""
     world = World(lab, MEMBERS)
     world.install(cells, is_cluster=True)
     wait_reported(lab, MEMBERS, (cell.unit(role) for cell in cells for role in cell.rule.roles))
-    outcomes = _play(world, cells)
+    outcomes = _run(world, cells)
     world.clear(cells)
     return outcomes
 
 
-def _play(world: World, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
+def _run(world: World, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
     running = [cell for cell in cells if cell.event.role]
     for place in range(len(ROLES)):
         world.start((cell, cell.rule.runs[place]) for cell in running if place < len(cell.rule.runs))
     world.settle(cells)
     for event in EVENTS:
-        world.act([cell for cell in cells if cell.event == event])
+        world.apply([cell for cell in cells if cell.event == event])
     return world.outcomes(cells)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make demo``: sets the stage, lets the acts happen, draws the picture, leaves nothing behind.
+"""``make demo``: sets the testbed, lets the scenarios happen, draws the picture, leaves nothing behind.
 
 Exit status 0 when every promise was kept, 1 when one was broken or a step failed, those of synodctl(1) when
 it could not begin. The lab goes down whatever happens, also on SIGTERM and Ctrl-C; what a SIGKILL leaves is
@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from demo import setup
-from demo.console import BrokenPromiseError, Narrator
-from demo.record import Story
-from demo.scenarios import PROGRAMME
-from demo.session import Play
-from demo.testbed import ADDRESS, DB, NODES, PACKAGES, UNITS, VIP, WEB, Stage, clock, read_visits
+from demo.console import BrokenPromiseError, Console
+from demo.record import Recording
+from demo.scenarios import SCENARIOS
+from demo.session import Session
+from demo.testbed import ADDRESS, DB, NODES, PACKAGES, UNITS, VIP, WEB, Testbed, clock, read_requests
 from demo.timeline import page
 from synod.base.errors import SynodError
 from synod.lab import remains, rootfs
@@ -41,84 +41,86 @@ def main() -> int:
     options = parser.parse_args()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, frame: sys.exit(128 + number))
-    story = Story(nodes=NODES, subtitle=_SUBTITLE, labels={DB: "db", VIP: "address", WEB: "web"})
-    narrator = Narrator(story, sys.stdout, is_terminal=sys.stdout.isatty())
+    recording = Recording(nodes=NODES, subtitle=_SUBTITLE, labels={DB: "db", VIP: "address", WEB: "web"})
+    console = Console(recording, sys.stdout, is_terminal=sys.stdout.isatty())
     try:
-        return _perform(story, narrator, options.deb or _newest_deb(), options.output)
+        return _run(recording, console, options.deb or _newest_deb(), options.output)
     except SynodError as error:
-        narrator.failure(str(error))
+        console.failure(str(error))
         return int(error.exit_status)
     except SystemExit:
-        narrator.failure("interrupted; the nodes are gone")
+        console.failure("interrupted; the nodes are gone")
         raise
 
 
-def _perform(story: Story, narrator: Narrator, deb: Path, output: Path) -> int:
+def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int:
     lab = Lab(_LAB)
     if _LAB in remains.labs() and _LAB not in remains.orphans():
         raise SynodError(f"another demo is running; else try: synodctl lab down --name {_LAB}")
     output.mkdir(parents=True, exist_ok=True)
-    narrator.heading("Synod: systemd's dependencies across three nodes")
-    narrator.quote(("The nodes' Debian is built the first time, which takes a minute or two.",))
+    console.heading("Synod: systemd's dependencies across three nodes")
+    console.quote(("The nodes' Debian is built the first time, which takes a minute or two.",))
     begin = time.monotonic()
     rootfs.prepare(_RELEASE, PACKAGES, deb)
-    narrator.step(f"Debian with PostgreSQL and {deb.name} for the nodes", time.monotonic() - begin)
+    console.step(f"Debian with PostgreSQL and {deb.name} for the nodes", time.monotonic() - begin)
     begin = time.monotonic()
     with lab, tempfile.TemporaryDirectory(prefix="synod-demo-") as scratch:
         lab.up(nodes=len(NODES), release=_RELEASE, packages=PACKAGES, deb=deb)
-        narrator.step(f"{', '.join(NODES)}: three systemd machines have booted", time.monotonic() - begin)
-        scene = Stage(lab)
-        play = Play(stage=scene, narrator=narrator, output=Path(scratch, "visits"), lookout=scene.lookout())
-        failure = _play(play, story)
-        if story.acts:
-            story.moments = scene.moments(story.acts[0].begin)
-            story.marks = scene.marks(story.acts[0].begin)
-            story.visits = read_visits(play.output)
+        console.step(f"{', '.join(NODES)}: three systemd machines have booted", time.monotonic() - begin)
+        testbed = Testbed(lab)
+        session = Session(
+            testbed=testbed, console=console, output=Path(scratch, "requests"), monitor=testbed.monitor()
+        )
+        failure = _run_scenarios(session, recording)
+        if recording.scenarios:
+            recording.moments = testbed.moments(recording.scenarios[0].begin)
+            recording.marks = testbed.marks(recording.scenarios[0].begin)
+            recording.requests = read_requests(session.output)
     picture = output / "timeline.svg"
-    picture.write_text(page.render(story), encoding="utf-8")
+    picture.write_text(page.render(recording), encoding="utf-8")
     took = time.monotonic() - begin
     if not failure and took >= _LIMIT_SEC:
         failure = f"the demo took longer than {_LIMIT_SEC:g} s"
-    narrator.summary((*play.figures, ("all of it, from the boot to the clean-up", f"{took:.1f} s"),
+    console.summary((*session.figures, ("all of it, from the boot to the clean-up", f"{took:.1f} s"),
                       ("timeline", str(picture))))
     if failure:
-        narrator.failure(failure)
+        console.failure(failure)
         return 1
-    narrator.success(f"{sum(len(act.kept) for act in story.acts)} promises, all kept")
+    console.success(f"{sum(len(scenario.kept) for scenario in recording.scenarios)} promises, all kept")
     return 0
 
 
-def _play(play: Play, story: Story) -> str:
+def _run_scenarios(session: Session, recording: Recording) -> str:
     """Return what failed, or nothing; on a failure show what the nodes' journals say last."""
     since = clock()
     try:
-        setup.found_cluster(play.stage, play.narrator)
-        setup.fill_database(play.stage, play.narrator)
-        setup.annotate(play.stage, play.narrator)
-        play.stage.start_visitor(play.output)
-        play.begin = clock()
-        for title, act in PROGRAMME:
+        setup.found_cluster(session.testbed, session.console)
+        setup.fill_database(session.testbed, session.console)
+        setup.annotate(session.testbed, session.console)
+        session.testbed.start_client(session.output)
+        session.begin = clock()
+        for title, scenario in SCENARIOS:
             since = clock()
-            play.narrator.begin(title, since)
-            act(play)
-            play.narrator.end(clock())
+            session.console.begin(title, since)
+            scenario(session)
+            session.console.end(clock())
     except SynodError as error:
-        if story.acts:
-            play.narrator.end(clock())
-        _show_journals(play, since)
+        if recording.scenarios:
+            session.console.end(clock())
+        _show_journals(session, since)
         kind = "a promise was broken" if isinstance(error, BrokenPromiseError) else "the demo cannot go on"
         return f"{kind}: {error}"
     finally:
-        play.lookout.stop()
-        play.stage.stop_visitor()
+        session.monitor.stop()
+        session.testbed.stop_client()
     return ""
 
 
-def _show_journals(play: Play, since: int) -> None:
+def _show_journals(session: Session, since: int) -> None:
     for node in NODES:
         for unit in (*UNITS, "synod.service"):
-            lines = play.stage.messages(node, unit, since)
-            play.narrator.quote(f"{node} {unit}: {line}" for line in lines[-_LAST_LINES:])
+            lines = session.testbed.messages(node, unit, since)
+            session.console.quote(f"{node} {unit}: {line}" for line in lines[-_LAST_LINES:])
 
 
 def _newest_deb() -> Path:

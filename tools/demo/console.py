@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tells the story while it happens: what was typed, what came of it, how long it took, every verdict.
+"""Tells the recording while it happens: what was typed, what came of it, how long it took, every verdict.
 
-The only printer of the demo. A promise that is broken ends the performance; nothing else is decided here.
+The only printer of the demo. A promise that is broken ends the demo; nothing else is decided here.
 """
 
 import textwrap
 from collections.abc import Iterable, Sequence
 from typing import TextIO
 
-from demo.record import OUTSIDE, Act, Command, Gap, Mark, Moment, Story
+from demo.record import OUTSIDE, Command, Gap, Mark, Moment, Recording, Scenario
 from harness.witness.silence import Silence
 from synod.base.errors import SynodError
 
@@ -26,31 +26,33 @@ class BrokenPromiseError(SynodError):
     """What Synod promises did not happen; the text is the promise."""
 
 
-class Narrator:
-    """Prints to a stream, and keeps in the story what the picture will show."""
+class Console:
+    """Prints to a stream, and keeps in the recording what the picture will show."""
 
-    def __init__(self, story: Story, out: TextIO, *, is_terminal: bool) -> None:
-        self._story = story
+    def __init__(self, recording: Recording, out: TextIO, *, is_terminal: bool) -> None:
+        self._recording = recording
         self._out = out
         self._style = _COLOURS if is_terminal else _PLAIN
 
     @property
-    def act(self) -> Act:
-        """The act that is on."""
-        return self._story.acts[-1]
+    def scenario(self) -> Scenario:
+        """The scenario that is on."""
+        return self._recording.scenarios[-1]
 
     def heading(self, text: str) -> None:
-        """Begin a part that is no act."""
+        """Begin a part that is no scenario."""
         self._line(f"\n{self._paint('bold', text)}")
 
     def begin(self, title: str, usec: int) -> None:
-        """Begin an act."""
-        self._story.acts.append(Act(number=len(self._story.acts) + 1, title=title, begin=usec))
-        self.heading(f"{self.act.number}  {title}")
+        """Begin a scenario."""
+        self._recording.scenarios.append(
+            Scenario(number=len(self._recording.scenarios) + 1, title=title, begin=usec)
+        )
+        self.heading(f"{self.scenario.number}  {title}")
 
     def end(self, usec: int) -> None:
-        """End the act that is on."""
-        self.act.end = usec
+        """End the scenario that is on."""
+        self.scenario.end = usec
 
     def step(self, text: str, seconds: float) -> None:
         """Tell of something done by the demo itself that took a while."""
@@ -62,8 +64,8 @@ class Narrator:
         status = "" if done.status == 0 else f"exit status {done.status}, "
         words = f"  {where or done.node}{prompt} {shown or done.text}"
         self._columns(words, f"{status}{done.seconds:.2f} s")
-        if self._story.acts:
-            self.act.commands.append(done)
+        if self._recording.scenarios:
+            self.scenario.commands.append(done)
         return done
 
     def happened(self, found: Iterable[Moment | Mark], since: int) -> None:
@@ -79,14 +81,14 @@ class Narrator:
                 self._line(self._paint("dim", f"      {part}"))
 
     def promise(self, is_kept: bool, text: str, gap: Gap | None = None) -> None:
-        """Tell whether a promise was kept; one that was not ends the performance."""
+        """Tell whether a promise was kept; one that was not ends the demo."""
         if not is_kept:
-            self.act.broken.append(text)
+            self.scenario.broken.append(text)
             self._line(self._paint("bad", f"    {BROKEN} {text}"))
             raise BrokenPromiseError(text)
-        self.act.kept.append(text)
+        self.scenario.kept.append(text)
         if gap is not None:
-            self.act.gaps.append(gap)
+            self.scenario.gaps.append(gap)
         self._line(f"    {self._paint('good', KEPT)} {text}")
 
     def order(self, gap: Gap | None, text: str) -> None:
@@ -98,7 +100,7 @@ class Narrator:
 
     def silence(self, found: Silence) -> None:
         """Keep for the picture how long the client outside had no answer."""
-        self._story.silences.append(found)
+        self._recording.silences.append(found)
 
     def summary(self, rows: Sequence[tuple[str, str]]) -> None:
         """Print the figures."""
@@ -129,4 +131,4 @@ def _words(event: Moment | Mark) -> str:
         return f"{event.unit:<{_UNIT_WIDTH}} {event.step.value}"
     # What a device said in detail is the journal's to tell.
     reason = event.reason.partition(" (")[0]
-    return f"{event.turn.value}: {reason}" if reason else event.turn.value
+    return f"{event.change.value}: {reason}" if reason else event.change.value

@@ -3,7 +3,7 @@
 
 Runs outside the nodes as a program of its own (``http_client.py URL``) until it is ended. It asks at its
 own pace, whether the requests before were answered or not: a slow answer does not hide that there was none.
-Decides nothing: a visit that failed may be just what was promised.
+Decides nothing: a request that failed may be just what was promised.
 """
 
 import http.client
@@ -24,7 +24,7 @@ _THREADS = 2 * round(TIMEOUT_SEC / INTERVAL_SEC)
 _OUTPUT = threading.Lock()
 
 
-def visit(url: str) -> dict[str, object]:
+def fetch(url: str) -> dict[str, object]:
     """Ask once; the result has the times of request and answer in microseconds, and whether it was one."""
     usec = _clock()
     try:
@@ -36,7 +36,7 @@ def visit(url: str) -> dict[str, object]:
 
 
 def main(url: str) -> None:
-    """Visit until the process is ended."""
+    """Fetch the page until the process is ended."""
     with ThreadPoolExecutor(_THREADS) as pool:
         due = time.monotonic()
         while True:
@@ -46,7 +46,7 @@ def main(url: str) -> None:
 
 
 def _tell(url: str) -> None:
-    line = f"{json.dumps(visit(url))}\n"
+    line = f"{json.dumps(fetch(url))}\n"
     with _OUTPUT:
         sys.stdout.write(line)
         sys.stdout.flush()

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from demo.record import Gap, Mark, Moment, Step, Turn
+from demo.record import Change, Gap, Mark, Moment, Step
 from harness.witness import journal
 from synod.base.messages import MessageId
 
@@ -20,9 +20,9 @@ _STEPS: Final = {
     journal.STOPPED: Step.STOPPED,
     journal.FAILED: Step.FAILED,
 }
-_TURNS: Final = {
-    MessageId.NODE_LOST.value: Turn.LOST,
-    MessageId.NODE_FENCED.value: Turn.FENCED,
+_CHANGES: Final = {
+    MessageId.NODE_LOST.value: Change.LOST,
+    MessageId.NODE_FENCED.value: Change.FENCED,
 }
 _ON_A_NODE: Final = re.compile(r"'(?P<node>[^']+)' [^:]*: (?P<reason>.*)\.")
 _AGENT: Final = "synod.service"
@@ -41,8 +41,8 @@ def messages_command(place: Path, unit: str, since: int) -> tuple[str, ...]:
 
 def marks_command(place: Path, since: int) -> tuple[str, ...]:
     """Return the program that prints what the agent of a node said of other nodes."""
-    turns = (f"MESSAGE_ID={turn}" for turn in _TURNS)
-    return journal.reader(place, since, f"_SYSTEMD_UNIT={_AGENT}", *turns)
+    changes = (f"MESSAGE_ID={change}" for change in _CHANGES)
+    return journal.reader(place, since, f"_SYSTEMD_UNIT={_AGENT}", *changes)
 
 
 def moments(node: str, text: str) -> list[Moment]:
@@ -60,7 +60,7 @@ def messages(text: str, since: int) -> list[str]:
 def marks(text: str) -> list[Mark]:
     """Read what ``marks_command`` printed on behalf of any node."""
     found = [(entry, _ON_A_NODE.fullmatch(entry["MESSAGE"])) for entry in journal.entries(text)]
-    return [Mark(usec=journal.stamp(entry), node=said["node"], turn=_TURNS[entry["MESSAGE_ID"]],
+    return [Mark(usec=journal.stamp(entry), node=said["node"], change=_CHANGES[entry["MESSAGE_ID"]],
                  reason=said["reason"])
             for entry, said in found if said is not None]
 

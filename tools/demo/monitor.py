@@ -19,7 +19,7 @@ _END_SEC: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Sight:
+class Sample:
     """What one look at all nodes has shown."""
 
     usec: int
@@ -27,18 +27,18 @@ class Sight:
     is_address_of: tuple[str, ...]
 
 
-class Lookout:
+class Monitor:
     """Looks until it is told to stop."""
 
     def __init__(self, lab: str, nodes: tuple[str, ...], program: str, address: str) -> None:
-        self.sights: list[Sight] = []
+        self.samples: list[Sample] = []
         self._lab, self._nodes, self._program, self._address = lab, nodes, program, address
         self._is_over = threading.Event()
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def start(self) -> None:
         """Begin, with a look at how things are now."""
-        self.sights.append(self.look())
+        self.samples.append(self.look())
         self._thread.start()
 
     def stop(self) -> None:
@@ -47,18 +47,18 @@ class Lookout:
         if self._thread.is_alive():
             self._thread.join(_END_SEC)
 
-    def look(self) -> Sight:
+    def look(self) -> Sample:
         """Look at each node once."""
         group = {node: machine.group(self._lab, node) for node in self._nodes}
         runs_on = [node for node in self._nodes
                    if any(runs(pid, self._program) for pid in cgroup.members(group[node]))]
         holders = [node for node in self._nodes
                    if (leader := machine.leader(self._lab, node)) and has_address(leader, self._address)]
-        return Sight(usec=time.time_ns() // 1000, runs_on=tuple(runs_on), is_address_of=tuple(holders))
+        return Sample(usec=time.time_ns() // 1000, runs_on=tuple(runs_on), is_address_of=tuple(holders))
 
     def _watch(self) -> None:
         while not self._is_over.wait(INTERVAL_SEC):
-            self.sights.append(self.look())
+            self.samples.append(self.look())
 
 
 def runs(pid: int, program: str) -> bool:

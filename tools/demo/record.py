@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is remembered of a performance: frozen values, filled in while it runs and drawn when it is over.
+"""What is remembered of a demo: frozen values, filled in while it runs and drawn when it is over.
 
 All times are microseconds of the machine's real-time clock, which the nodes share: times of different nodes
 can be compared. Decides nothing.
@@ -37,7 +37,7 @@ class Moment:
     step: Step
 
 
-class Turn(Enum):
+class Change(Enum):
     """What became of a node as a whole."""
 
     POWER_LOST = "loses its power"
@@ -53,11 +53,11 @@ class Turn(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mark:
-    """A turn that a node took."""
+    """A change that a node took."""
 
     usec: int
     node: str
-    turn: Turn
+    change: Change
     reason: str = ""
 
 
@@ -80,7 +80,7 @@ class Command:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Visit:
+class Request:
     """One request of the client outside."""
 
     usec: int
@@ -104,7 +104,7 @@ class Gap:
 
 
 @dataclass(slots=True, kw_only=True)
-class Act:
+class Scenario:
     """One scene, with what it has shown."""
 
     number: int
@@ -118,16 +118,16 @@ class Act:
 
 
 @dataclass(slots=True, kw_only=True)
-class Story:
-    """The whole performance."""
+class Recording:
+    """The whole demo."""
 
     nodes: tuple[str, ...]
     subtitle: str
     labels: dict[str, str]
     """Unit -> what it is called in the picture."""
-    acts: list[Act] = field(default_factory=list)
+    scenarios: list[Scenario] = field(default_factory=list)
     moments: list[Moment] = field(default_factory=list)
     marks: list[Mark] = field(default_factory=list)
-    visits: list[Visit] = field(default_factory=list)
+    requests: list[Request] = field(default_factory=list)
     silences: list[Silence] = field(default_factory=list)
     """How long the client outside went without an answer when a node had lost its power."""

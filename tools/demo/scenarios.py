@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The programme: which act follows which."""
+"""The programme: which scenario follows which."""
 
 from collections.abc import Callable
 
 from demo import failures, jobs
-from demo.session import Play
+from demo.session import Session
 
-PROGRAMME: tuple[tuple[str, Callable[[Play], None]], ...] = (
+SCENARIOS: tuple[tuple[str, Callable[[Session], None]], ...] = (
     ("systemctl start web on node3: db starts first on node1, then web on node2", jobs.start_elsewhere),
     ("An HTTP request is answered with data from PostgreSQL", jobs.answer_with_data),
     ("systemctl stop of db on node1: web stops before it", jobs.stop_provider),

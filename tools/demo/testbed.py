@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The three nodes, and what can be done to them and seen of them; a thin layer over the lab.
 
-Everything is waited for within a limit. Decides nothing about what ought to happen: that is the acts'.
+Everything is waited for within a limit. Decides nothing about what ought to happen: that is the scenarios'.
 """
 
 import json
@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from demo import journal
-from demo.monitor import Lookout
-from demo.record import OUTSIDE, Command, Mark, Moment, Turn, Visit
+from demo.monitor import Monitor
+from demo.record import OUTSIDE, Change, Command, Mark, Moment, Request
 from harness.witness import journal as nodes_journal
 from harness.witness import outside
 from harness.witness.copies import Loss, Overlap, intervals, overlaps
@@ -44,14 +44,14 @@ def clock() -> int:
     return time.time_ns() // 1000
 
 
-class Stage:
+class Testbed:
     """A lab that is up."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
         self._marks: list[Mark] = []
         self._losses: list[Loss] = []
-        self._visitor: outside.Client | None = None
+        self._client: outside.Client | None = None
 
     def run(self, node: str, argv: Sequence[str], *, timeout: float = 60.0) -> Command:
         """Run a program on a node, or ``outside``, to its end."""
@@ -88,20 +88,20 @@ class Stage:
 
     def cut_power(self, node: str) -> Mark:
         """Let a node lose its power: not a packet leaves it any more, and all of its processes are dead."""
-        mark = self.note(node, Turn.POWER_LOST)
+        mark = self.note(node, Change.POWER_LOST)
         self._lab.kill(node)
         self._losses.append(Loss(usec=clock(), node=node))
         return mark
 
     def restore_power(self, node: str) -> Mark:
         """Switch a node on; it boots."""
-        mark = self.note(node, Turn.POWER_BACK)
+        mark = self.note(node, Change.POWER_BACK)
         self._lab.boot(node, wait=False)
         return mark
 
-    def note(self, node: str, turn: Turn) -> Mark:
-        """Remember that a node takes a turn now."""
-        self._marks.append(Mark(usec=clock(), node=node, turn=turn))
+    def note(self, node: str, change: Change) -> Mark:
+        """Remember that a node takes a change now."""
+        self._marks.append(Mark(usec=clock(), node=node, change=change))
         return self._marks[-1]
 
     def show(self, node: str, unit: str, name: str) -> str:
@@ -133,11 +133,11 @@ class Stage:
         return sorted((moment for moment in found if moment.usec >= since), key=lambda moment: moment.usec)
 
     def marks(self, since: int) -> list[Mark]:
-        """Return which turns the nodes took from ``since`` on, in order."""
+        """Return which changes the nodes took from ``since`` on, in order."""
         said = [mark for node in NODES for mark in journal.marks(
             self._read(node, journal.marks_command(self._journal(node), since)))]
         # A leader may say the same again until the log has it.
-        told = {(mark.node, mark.turn, mark.reason): mark for mark in reversed(said) if mark.usec >= since}
+        told = {(mark.node, mark.change, mark.reason): mark for mark in reversed(said) if mark.usec >= since}
         done = [mark for mark in self._marks if mark.usec >= since]
         return sorted((*done, *told.values()), key=lambda mark: mark.usec)
 
@@ -148,23 +148,23 @@ class Stage:
         events = [event for event in events if event.usec >= since]
         return overlaps(intervals(events, self._losses, clock()))
 
-    def lookout(self) -> Lookout:
+    def monitor(self) -> Monitor:
         """Return somebody who looks where web's program runs and who has its address."""
-        return Lookout(self._lab.name, NODES, _PROGRAM, ADDRESS)
+        return Monitor(self._lab.name, NODES, _PROGRAM, ADDRESS)
 
     def messages(self, node: str, unit: str, since: int) -> list[str]:
         """Return what was written by and about a unit on a node from ``since`` on."""
         command = journal.messages_command(self._journal(node), unit, since)
         return journal.messages(self._read(node, command), since)
 
-    def start_visitor(self, output: Path) -> None:
+    def start_client(self, output: Path) -> None:
         """Let the client outside ask for the page again and again; it writes to ``output``."""
-        self._visitor = outside.Client(self._lab, _HERE / "http_client.py", URL, output=output)
+        self._client = outside.Client(self._lab, _HERE / "http_client.py", URL, output=output)
 
-    def stop_visitor(self) -> None:
+    def stop_client(self) -> None:
         """End the client outside."""
-        if self._visitor is not None:
-            self._visitor.end()
+        if self._client is not None:
+            self._client.end()
 
     def curl(self) -> Command:
         """Ask for the page once."""
@@ -179,8 +179,10 @@ class Stage:
         return process.run(command, what=f"read the journal of {node}", timeout=_READ_SEC)
 
 
-def read_visits(output: Path) -> list[Visit]:
+def read_requests(output: Path) -> list[Request]:
     """Read what the client outside wrote, in the order in which it asked."""
     rows = [json.loads(line) for line in outside.lines(output)]
-    found = [Visit(usec=int(row["usec"]), end=int(row["end"]), is_answered=bool(row["ok"])) for row in rows]
-    return sorted(found, key=lambda visit: visit.usec)
+    found = [
+        Request(usec=int(row["usec"]), end=int(row["end"]), is_answered=bool(row["ok"])) for row in rows
+    ]
+    return sorted(found, key=lambda request: request.usec)

@@ -10,7 +10,7 @@ import pytest
 from conformance.matrix import cells
 from conformance.outcome import difference, read
 from conformance.reasons import intended
-from conformance.runner import play_across
+from conformance.runner import run_across
 from tests.nodes.conftest import ONE_RELEASE, Cluster
 from tests.paths import GOLDEN
 
@@ -35,7 +35,7 @@ def test_dependencies_mean_across_nodes_what_they_mean_on_one(cluster: Cluster) 
     chosen += [cell for cell in cells(("notify",)) if (cell.rule.name, cell.event.name) in MORE]
     differing = {
         cell.title: text
-        for cell, across in play_across(cluster.lab, chosen).items()
+        for cell, across in run_across(cluster.lab, chosen).items()
         if (text := difference(cell.rule, RECORD[cell.title], across)) and not intended(cell)
     }
     assert not differing

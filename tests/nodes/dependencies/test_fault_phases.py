@@ -10,7 +10,7 @@ import pytest
 
 from faults.phases.cells import FAULTS
 from faults.phases.checks import complaints
-from faults.phases.runner import Stage
+from faults.phases.runner import Runner
 from tests.nodes.conftest import ONE_RELEASE, Cluster
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
@@ -20,12 +20,12 @@ FAULT = replace(next(fault for fault in FAULTS if fault.name == "power-provider"
 
 @ONE_RELEASE
 def test_power_loss_of_the_provider_in_every_phase(cluster: Cluster) -> None:
-    stage = Stage(cluster.lab)
-    stage.install()
+    runner = Runner(cluster.lab)
+    runner.install()
     try:
-        outcomes = stage.play(FAULT)
+        outcomes = runner.run(FAULT)
     finally:
         cluster.mend()
-        stage.clear()
+        runner.clear()
     found = {phase.text: complaints(phase, FAULT, outcome) for phase, outcome in outcomes.items()}
     assert not any(found.values()), f"{found}\n{cluster.autopsy()}"

@@ -9,7 +9,7 @@ import pytest
 
 from faults.log.engines import Embedded, Etcd
 from faults.log.kinds import KINDS, Kind
-from faults.log.members import stage
+from faults.log.members import start_members
 from faults.log.recorder import Recorder, drawn
 
 pytestmark = pytest.mark.system
@@ -21,16 +21,16 @@ RUNS = 5
 
 def wrong(module: str, kind: Kind, directory: Path) -> str:
     """Return what is found to be wrong after one run with such members."""
-    with stage(lambda site: Embedded(site, module)) as members:
+    with start_members(lambda hosts: Embedded(hosts, module)) as members:
         return "\n".join(Recorder(members, directory).record(kind, random.Random(0)).wrong)
 
 
-@pytest.mark.parametrize("engine", [Embedded, Etcd], ids=lambda engine: engine.system)
+@pytest.mark.parametrize("engine", [Embedded, Etcd], ids=lambda engine: engine.name)
 def test_every_history_has_an_order_and_nothing_acknowledged_is_lost(
     engine: type[Embedded | Etcd], tmp_path: Path
 ) -> None:
     seed = int.from_bytes(os.urandom(3))
-    with stage(engine) as members:
+    with start_members(engine) as members:
         recorder = Recorder(members, tmp_path)
         for kind, rng in drawn(seed, RUNS):
             run = recorder.record(kind, rng)

@@ -3,8 +3,8 @@ import io
 
 import pytest
 
-from demo.console import BrokenPromiseError, Narrator
-from demo.record import OUTSIDE, Command, Gap, Mark, Moment, Step, Story, Turn
+from demo.console import BrokenPromiseError, Console
+from demo.record import OUTSIDE, Change, Command, Gap, Mark, Moment, Recording, Step
 from harness.witness.silence import Silence
 
 
@@ -14,10 +14,10 @@ def out() -> io.StringIO:
 
 
 @pytest.fixture
-def narrator(out: io.StringIO) -> Narrator:
-    narrator = Narrator(Story(nodes=("node1",), subtitle="", labels={}), out, is_terminal=False)
-    narrator.begin("An act", 0)
-    return narrator
+def console(out: io.StringIO) -> Console:
+    console = Console(Recording(nodes=("node1",), subtitle="", labels={}), out, is_terminal=False)
+    console.begin("An scenario", 0)
+    return console
 
 
 def gap(first: int, then: int) -> Gap:
@@ -25,59 +25,59 @@ def gap(first: int, then: int) -> Gap:
                then=Moment(usec=then, node="node1", unit="db.service", step=Step.STOPPING), text="order")
 
 
-def test_a_promise_that_is_kept_is_remembered(narrator: Narrator, out: io.StringIO) -> None:
-    narrator.promise(True, "it rains")
+def test_a_promise_that_is_kept_is_remembered(console: Console, out: io.StringIO) -> None:
+    console.promise(True, "it rains")
 
-    assert narrator.act.kept == ["it rains"]
+    assert console.scenario.kept == ["it rains"]
     assert "✓ it rains" in out.getvalue()
 
 
-def test_a_promise_that_is_broken_ends_the_performance(narrator: Narrator, out: io.StringIO) -> None:
+def test_a_promise_that_is_broken_ends_the_demo(console: Console, out: io.StringIO) -> None:
     with pytest.raises(BrokenPromiseError, match="it rains"):
-        narrator.promise(False, "it rains")
+        console.promise(False, "it rains")
 
-    assert narrator.act.broken == ["it rains"]
+    assert console.scenario.broken == ["it rains"]
     assert "✗ it rains" in out.getvalue()
 
 
-def test_the_right_order_is_told_with_its_distance(narrator: Narrator, out: io.StringIO) -> None:
-    narrator.order(gap(1000, 3500), "web before db")
+def test_the_right_order_is_told_with_its_distance(console: Console, out: io.StringIO) -> None:
+    console.order(gap(1000, 3500), "web before db")
 
     assert "✓ web before db, by 2.5 ms" in out.getvalue()
-    assert narrator.act.gaps == [gap(1000, 3500)]
+    assert console.scenario.gaps == [gap(1000, 3500)]
 
 
 @pytest.mark.parametrize("found", [gap(3500, 1000), gap(1000, 1000), None])
-def test_the_wrong_order_or_none_breaks_the_promise(narrator: Narrator, found: Gap | None) -> None:
+def test_the_wrong_order_or_none_breaks_the_promise(console: Console, found: Gap | None) -> None:
     with pytest.raises(BrokenPromiseError):
-        narrator.order(found, "web before db")
+        console.order(found, "web before db")
 
 
-def test_a_command_is_told_with_its_place_status_and_time(narrator: Narrator, out: io.StringIO) -> None:
-    narrator.command(Command(node="node1", text="systemctl start x", begin=0, end=1_500_000, status=3))
-    narrator.command(Command(node=OUTSIDE, text="curl x", begin=0, end=10_000, status=0))
+def test_a_command_is_told_with_its_place_status_and_time(console: Console, out: io.StringIO) -> None:
+    console.command(Command(node="node1", text="systemctl start x", begin=0, end=1_500_000, status=3))
+    console.command(Command(node=OUTSIDE, text="curl x", begin=0, end=10_000, status=0))
 
     failed, succeeded = out.getvalue().splitlines()[-2:]
     assert failed.startswith("  node1# systemctl start x ")
     assert failed.endswith(" exit status 3, 1.50 s")
     assert succeeded.startswith("  outside$ curl x ")
     assert succeeded.endswith(" 0.01 s")
-    assert len(narrator.act.commands) == 2
+    assert len(console.scenario.commands) == 2
 
 
 def test_colours_are_for_terminals_only(out: io.StringIO) -> None:
-    story = Story(nodes=(), subtitle="", labels={})
-    Narrator(story, out, is_terminal=False).heading("plain")
-    Narrator(story, terminal := io.StringIO(), is_terminal=True).heading("bold")
+    recording = Recording(nodes=(), subtitle="", labels={})
+    Console(recording, out, is_terminal=False).heading("plain")
+    Console(recording, terminal := io.StringIO(), is_terminal=True).heading("bold")
 
     assert "\033" not in out.getvalue()
     assert "\033[1mbold\033[0m" in terminal.getvalue()
 
 
-def test_what_happens_is_told_with_the_time_since_its_cause(narrator: Narrator, out: io.StringIO) -> None:
+def test_what_happens_is_told_with_the_time_since_its_cause(console: Console, out: io.StringIO) -> None:
     reason = "a fence device confirmed it (fence device 'lab' reports 'node2' as off)"
-    narrator.happened([Mark(usec=1_000_000, node="node2", turn=Turn.POWER_LOST),
-                       Mark(usec=1_600_000, node="node2", turn=Turn.FENCED, reason=reason),
+    console.happened([Mark(usec=1_000_000, node="node2", change=Change.POWER_LOST),
+                       Mark(usec=1_600_000, node="node2", change=Change.FENCED, reason=reason),
                        Moment(usec=1_700_000, node="node3", unit="web.service", step=Step.STARTING)],
                       since=1_000_000)
 
@@ -88,8 +88,8 @@ def test_what_happens_is_told_with_the_time_since_its_cause(narrator: Narrator, 
 
 
 def test_a_silence_is_kept_for_the_picture() -> None:
-    story = Story(nodes=(), subtitle="", labels={})
+    recording = Recording(nodes=(), subtitle="", labels={})
     found = Silence(begin=1, end=2)
-    Narrator(story, io.StringIO(), is_terminal=False).silence(found)
+    Console(recording, io.StringIO(), is_terminal=False).silence(found)
 
-    assert story.silences == [found]
+    assert recording.silences == [found]

@@ -39,28 +39,28 @@ def url() -> Iterator[str]:
 
 
 def test_an_answer_counts(url: str) -> None:
-    assert http_client.visit(f"{url}/good")["ok"] is True
+    assert http_client.fetch(f"{url}/good")["ok"] is True
 
 
 def test_an_answer_that_is_an_error_does_not_count(url: str) -> None:
-    assert http_client.visit(f"{url}/bad")["ok"] is False
+    assert http_client.fetch(f"{url}/bad")["ok"] is False
 
 
 def test_nobody_at_home_does_not_count() -> None:
     with ThreadingHTTPServer(("127.0.0.1", 0), Page) as server:
         port = server.server_port
 
-    assert http_client.visit(f"http://127.0.0.1:{port}/good")["ok"] is False
+    assert http_client.fetch(f"http://127.0.0.1:{port}/good")["ok"] is False
 
 
 def test_it_goes_on_asking_while_nobody_answers(url: str) -> None:
     argv = (sys.executable, "-I", http_client.__file__, f"{url}/slow")
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as program:
         assert program.stdout is not None
-        visits = [json.loads(program.stdout.readline()) for _ in range(3)]
+        requests = [json.loads(program.stdout.readline()) for _ in range(3)]
         program.terminate()
 
-    assert [visit["ok"] for visit in visits] == [False, False, False]
+    assert [request["ok"] for request in requests] == [False, False, False]
     # Had each waited for the one before, they would be a timeout apart.
-    assert visits[2]["usec"] - visits[0]["usec"] < http_client.TIMEOUT_SEC * 1e6
-    assert visits[0]["end"] > visits[2]["usec"]
+    assert requests[2]["usec"] - requests[0]["usec"] < http_client.TIMEOUT_SEC * 1e6
+    assert requests[0]["end"] > requests[2]["usec"]

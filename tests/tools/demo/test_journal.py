@@ -3,7 +3,7 @@ import json
 from pathlib import Path
 
 from demo import journal
-from demo.record import Step, Turn
+from demo.record import Change, Step
 from synod.base.messages import MessageId
 
 STARTING = "7d4958e842da4a758f6c1cdc7b36dcc5"
@@ -87,9 +87,9 @@ def test_what_the_agent_says_of_a_node_becomes_a_mark() -> None:
         entry(9, "", fenced, "'node2' runs nothing any more: a fence device confirmed it ('lab': off)."),
         entry(9, "", fenced, "a text that nobody expected")))
 
-    assert [(found.usec, found.node, found.turn, found.reason) for found in journal.marks(text)] == [
-        (5, "node2", Turn.LOST, "its stream fell silent"),
-        (9, "node2", Turn.FENCED, "a fence device confirmed it ('lab': off)")]
+    assert [(found.usec, found.node, found.change, found.reason) for found in journal.marks(text)] == [
+        (5, "node2", Change.LOST, "its stream fell silent"),
+        (9, "node2", Change.FENCED, "a fence device confirmed it ('lab': off)")]
 
 
 def test_marks_are_the_agent_s_own_words() -> None:

@@ -23,13 +23,13 @@ def test_the_linter_has_nothing_against_the_units_of_the_demo(tmp_path: Path) ->
     assert all(found.severity is not Severity.ERROR for found in findings)
 
 
-def test_the_units_of_the_demo_are_installed_under_the_names_the_acts_use() -> None:
+def test_the_units_of_the_demo_are_installed_under_the_names_the_scenarios_use() -> None:
     units = TREE / "etc/systemd/system"
 
     assert (units / WEB).is_file()
     assert (units / f"{DB}.d/cluster.conf").is_file()
 
 
-def test_the_address_of_the_acts_is_that_of_the_unit_file() -> None:
+def test_the_address_of_the_scenarios_is_that_of_the_unit_file() -> None:
     assert VIP in (TREE / "etc/systemd/system" / WEB).read_text()
     assert ADDRESS in VIP

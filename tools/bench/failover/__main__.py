@@ -35,7 +35,7 @@ from bench.failover.figures import (
 )
 from bench.failover.ours import ADDRESS_UNIT, PLAIN_UNIT, Ours
 from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
-from bench.failover.system import NODES, RELEASE, Rig
+from bench.failover.system import NODES, RELEASE, System
 from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
 from synod.lab import remains, rootfs
@@ -56,7 +56,7 @@ With the fence device it runs with stonith-action=off, as Synod does. All else a
 class Bench:
     """A run: who takes part, and what was seen."""
 
-    rigs: list[Rig]
+    systems: list[System]
     replies: dict[str, Path]
     rounds: int
     figures: Figures = field(default_factory=Figures)
@@ -68,14 +68,14 @@ class Bench:
     def power_losses(self, measure: Measure, address: Measure) -> None:
         """Let each system lose the pair's node, in turn."""
 
-        def lose_power(rig: Rig, number: int) -> None:
-            outage = trial.lose_power(rig, self.replies[rig.system])
-            self.figures.add(measure, rig.system, outage.pair)
-            self.figures.add(address, rig.system, outage.address)
-            if isinstance(rig, Ours):
-                self.figures.add(ADDRESS_START, rig.system, trial.last_start(rig, ADDRESS_UNIT))
-            self.led[rig.system] = self.led.get(rig.system, 0) + outage.led
-            self._tell(number, measure, rig.system, outage.pair, "it led" if outage.led else "")
+        def lose_power(system: System, number: int) -> None:
+            outage = trial.lose_power(system, self.replies[system.name])
+            self.figures.add(measure, system.name, outage.pair)
+            self.figures.add(address, system.name, outage.address)
+            if isinstance(system, Ours):
+                self.figures.add(ADDRESS_START, system.name, trial.last_start(system, ADDRESS_UNIT))
+            self.led[system.name] = self.led.get(system.name, 0) + outage.led
+            self._print_progress(number, measure, system.name, outage.pair, "it led" if outage.led else "")
 
         self.in_turn(lose_power)
 
@@ -83,34 +83,36 @@ class Bench:
         """Let each system lose db's process, in turn; and systemd alone one of a service of its own."""
         # Pacemaker finds out at its next look, hence its kills are spread over the time between two.
         spread = [(number + 0.5) / self.rounds * MONITOR_SEC for number in range(self.rounds)]
-        phases = {Pacemaker.system: spread}
+        phases = {Pacemaker.name: spread}
 
-        def kill_process(rig: Rig, number: int) -> None:
-            seconds = trial.kill_process(rig, phases.get(rig.system, []), float(MONITOR_SEC))
-            self.figures.add(CRASH, rig.system, seconds)
-            self._tell(number, CRASH, rig.system, seconds)
-            if isinstance(rig, Ours):
-                holder = rig.holder()
-                rig.run(holder, "systemctl", "start", PLAIN_UNIT)
-                self.figures.add(CRASH, PLAIN, trial.kill_alone(rig, holder, PLAIN_UNIT))
+        def kill_process(system: System, number: int) -> None:
+            seconds = trial.kill_process(system, phases.get(system.name, []), float(MONITOR_SEC))
+            self.figures.add(CRASH, system.name, seconds)
+            self._print_progress(number, CRASH, system.name, seconds)
+            if isinstance(system, Ours):
+                holder = system.holder()
+                system.run(holder, "systemctl", "start", PLAIN_UNIT)
+                self.figures.add(CRASH, PLAIN, trial.kill_alone(system, holder, PLAIN_UNIT))
 
         self.in_turn(kill_process)
 
-    def in_turn(self, act: Callable[[Rig, int], None], rounds: int | None = None) -> None:
+    def in_turn(self, action: Callable[[System, int], None], rounds: int | None = None) -> None:
         """Do the same with each system, round after round; whoever Synod is compared with may drop out."""
         for number in range(self.rounds if rounds is None else rounds):
-            for rig in tuple(self.rigs):
+            for system in tuple(self.systems):
                 try:
-                    act(rig, number)
+                    action(system, number)
                 except SynodError as error:
-                    print(*rig.last_words(), sep="\n", flush=True)
-                    if isinstance(rig, Ours):
+                    print(*system.journal_tail(), sep="\n", flush=True)
+                    if isinstance(system, Ours):
                         raise
-                    self.rigs.remove(rig)
+                    self.systems.remove(system)
                     self.trouble = str(error)
-                    print(f"{rig.system} drops out: {error}", flush=True)
+                    print(f"{system.name} drops out: {error}", flush=True)
 
-    def _tell(self, number: int, measure: Measure, system: str, seconds: float, note: str = "") -> None:
+    def _print_progress(
+        self, number: int, measure: Measure, system: str, seconds: float, note: str = ""
+    ) -> None:
         text = f"round {number + 1} of {self.rounds}: {measure.name:<8} {system:<10} {seconds:7.3f} s"
         print(f"{text}  {note}".rstrip(), flush=True)
 
@@ -134,26 +136,30 @@ def main() -> int:
 def _measure(rounds: int, deb: Path, output: Path) -> int:
     begin = time.monotonic()
     with ExitStack() as stack:
-        rigs: list[Rig] = [stack.enter_context(_rig(Ours, deb=deb))]
+        systems: list[System] = [stack.enter_context(_system(Ours, deb=deb))]
         absence = _absence_of_pacemaker()
         if absence:
             print(f"Pacemaker is not measured: {absence}", flush=True)
         else:
-            rigs.append(stack.enter_context(_rig(Pacemaker, packages=PACKAGES)))
+            systems.append(stack.enter_context(_system(Pacemaker, packages=PACKAGES)))
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
-        bench = Bench(rigs=rigs, rounds=rounds, replies={rig.system: scratch / rig.system for rig in rigs})
+        bench = Bench(
+            systems=systems,
+            rounds=rounds,
+            replies={system.name: scratch / system.name for system in systems},
+        )
         for path in bench.replies.values():
             path.touch()
-        for rig in rigs:
-            stack.callback(rig.stop_client)
-        bench.in_turn(lambda rig, _: rig.set_up(), rounds=1)
-        for rig in bench.rigs:
-            rig.start_client(bench.replies[rig.system])
+        for system in systems:
+            stack.callback(system.stop_client)
+        bench.in_turn(lambda system, _: system.set_up(), rounds=1)
+        for system in bench.systems:
+            system.start_client(bench.replies[system.name])
         bench.power_losses(UNFENCED, UNFENCED_ADDRESS)
         bench.crashes()
-        bench.in_turn(lambda rig, _: rig.enable_fencing(), rounds=1)
+        bench.in_turn(lambda system, _: system.enable_fencing(), rounds=1)
         bench.power_losses(FENCED, FENCED_ADDRESS)
-        doubles = {rig.system: overlaps(rig.copies()) for rig in bench.rigs}
+        doubles = {system.name: overlaps(system.copies()) for system in bench.systems}
     return _report(bench, doubles, absence, output, time.monotonic() - begin)
 
 
@@ -178,7 +184,7 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
     more |= {f"{system}_leaders_lost": count for system, count in bench.led.items()}
     if absence:
         more["pacemaker_absent"] = absence
-    broken = doubles[Ours.system]
+    broken = doubles[Ours.name]
     if bench.trouble:
         more["pacemaker_trouble"] = bench.trouble
         print(f"bench-failover: Pacemaker dropped out: {bench.trouble}", file=sys.stderr)
@@ -189,7 +195,9 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
 
 
 @contextmanager
-def _rig(kind: type[Rig], *, deb: Path | None = None, packages: Sequence[str] = ()) -> Iterator[Rig]:
+def _system(
+    kind: type[System], *, deb: Path | None = None, packages: Sequence[str] = ()
+) -> Iterator[System]:
     """Make the nodes of a system, and remove them afterwards."""
     name = kind.lab_name
     if name in remains.labs() and name not in remains.orphans():

@@ -5,7 +5,7 @@ import json
 from typing import Any, ClassVar, Final
 
 from bench.failover.figures import OURS
-from bench.failover.system import ADDRESS, APP, DB, NODES, PREFIX_LENGTH, Rig, unit_file
+from bench.failover.system import ADDRESS, APP, DB, NODES, PREFIX_LENGTH, System, unit_file
 from synod.lab import fence
 
 PLAIN_UNIT: Final = "plain.service"
@@ -15,10 +15,10 @@ _BESIDE_APP: Final = f"# SPDX-License-Identifier: LGPL-2.1-or-later\n[X-Synod]\n
 _KNOWN_SEC: Final = 20.0
 
 
-class Ours(Rig):
+class Ours(System):
     """A cluster of Synod."""
 
-    system: ClassVar[str] = OURS
+    name: ClassVar[str] = OURS
     lab_name: ClassVar[str] = "bfo"
     daemons: ClassVar[tuple[str, ...]] = ("synod.service",)
 
@@ -49,7 +49,9 @@ class Ours(Rig):
         for node in NODES:
             self.run(node, "systemctl", "restart", "synod.service")
         self.wait(
-            lambda: not any(map(self._has_watchdog, NODES)), "each node can be fenced", timeout=_KNOWN_SEC
+            lambda: not any(map(self._is_watchdog_armed, NODES)),
+            "each node can be fenced",
+            timeout=_KNOWN_SEC,
         )
 
     def is_whole(self) -> bool:
@@ -60,7 +62,7 @@ class Ours(Rig):
         """Return the leader of the log."""
         return str(self._ask(NODES[0], "status").get("leader") or "")
 
-    def _has_watchdog(self, node: str) -> bool:
+    def _is_watchdog_armed(self, node: str) -> bool:
         return self.succeeds(node, "systemctl", "is-active", "--quiet", "synod-fuse.service")
 
     def _is_whole_to(self, node: str) -> bool:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from bench.failover.figures import PEER
-from bench.failover.system import ADDRESS, NODES, PREFIX_LENGTH, Rig
+from bench.failover.system import ADDRESS, NODES, PREFIX_LENGTH, System
 from synod.lab import fence
 
 PACKAGES: Final = ("corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents")
@@ -73,10 +73,10 @@ _DEVICE: Final = """<primitive id="switch" class="stonith" type="fence_synod_lab
 _FORM_SEC: Final = 60.0
 
 
-class Pacemaker(Rig):
+class Pacemaker(System):
     """A cluster of Pacemaker."""
 
-    system: ClassVar[str] = PEER
+    name: ClassVar[str] = PEER
     lab_name: ClassVar[str] = "bfp"
     daemons: ClassVar[tuple[str, ...]] = ("corosync.service", "pacemaker.service")
 

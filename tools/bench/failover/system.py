@@ -66,10 +66,10 @@ def clock() -> int:
     return time.time_ns() // 1000
 
 
-class Rig(ABC):
+class System(ABC):
     """A lab and the system on it that keeps the pair up."""
 
-    system: ClassVar[str]
+    name: ClassVar[str]
     """As in the table."""
     lab_name: ClassVar[str]
     daemons: ClassVar[tuple[str, ...]]
@@ -136,7 +136,7 @@ class Rig(ABC):
              poll: float = _POLL_SEC) -> None:
         """Wait until the condition is true, at most ``timeout`` seconds."""
         if not process.wait_until(condition, timeout=timeout, poll=poll):
-            raise TimedOutError(f"{self.system}: not within {timeout:g} s: {what}")
+            raise TimedOutError(f"{self.name}: not within {timeout:g} s: {what}")
 
     # Units
 
@@ -174,7 +174,7 @@ class Rig(ABC):
             found += journal.events(node, text)
         return sorted((event for event in found if event.usec >= self._begin), key=lambda event: event.usec)
 
-    def last_words(self) -> list[str]:
+    def journal_tail(self) -> list[str]:
         """Return what the system and the pair said last on each node, on or off."""
         lines = []
         for node in NODES:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from bench.failover.system import APP, DB, NODES, Rig, clock
+from bench.failover.system import APP, DB, NODES, System, clock
 from harness.witness import outside, silence
 from harness.witness.copies import Step
 from synod.base.errors import SynodError
@@ -32,63 +32,66 @@ class Outage:
     """Whether the node that died was the one that decides for the others."""
 
 
-def lose_power(rig: Rig, replies: Path) -> Outage:
+def lose_power(system: System, replies: Path) -> Outage:
     """Cut the power of the node that has the pair, and wait until it is active elsewhere."""
-    rig.settle()
-    rig.wait(lambda: _is_served(replies), "the client is served", timeout=_RECOVERY_SEC)
-    victim, leader = rig.holder(), rig.leader()
-    begin = rig.lose_power(victim)
+    system.settle()
+    system.wait(lambda: _is_served(replies), "the client is served", timeout=_RECOVERY_SEC)
+    victim, leader = system.holder(), system.leader()
+    begin = system.lose_power(victim)
     others = [node for node in NODES if node != victim]
-    rig.wait(lambda: any(rig.invocation(node, APP) for node in others), "app starts elsewhere",
+    system.wait(lambda: any(system.invocation(node, APP) for node in others), "app starts elsewhere",
              timeout=_RECOVERY_SEC)
-    rig.wait(lambda: rig.holder() in others and _is_served(replies),
+    system.wait(lambda: system.holder() in others and _is_served(replies),
              "the pair is active elsewhere, and the client is served", timeout=_RECOVERY_SEC)
     gap = silence.longest(read_replies(replies), begin)
     if gap is None:
-        raise SynodError(f"{rig.system}: the client got no reply before the power loss")
-    outage = Outage(pair=_active_after(rig, APP, begin), address=gap.seconds, led=victim == leader)
-    rig.lab.boot(victim)
+        raise SynodError(f"{system.name}: the client got no reply before the power loss")
+    outage = Outage(pair=_active_after(system, APP, begin), address=gap.seconds, led=victim == leader)
+    system.lab.boot(victim)
     return outage
 
 
-def kill_process(rig: Rig, phases: list[float], interval: float) -> float:
+def kill_process(system: System, phases: list[float], interval: float) -> float:
     """Kill db's main process; return the seconds until db was active again.
 
     A system that looks every ``interval`` seconds finds out after that time at most, so it matters when the
     kill comes: at one of the ``phases``, seconds since db's start modulo the interval. The next one is used
     up; without any the kill comes at once.
     """
-    rig.settle()
+    system.settle()
     if phases:
-        started = max(event.usec for event in rig.events((DB,)) if event.step is Step.ACTIVE)
+        started = max(event.usec for event in system.events((DB,)) if event.step is Step.ACTIVE)
         now = clock()
         phase, delay = next_phase(phases, (now - started) / 1e6, interval)
         phases.remove(phase)
         due = now + int(delay * 1e6)
-        rig.wait(lambda: clock() >= due, "the moment to kill db", timeout=2 * interval)
-    holder = rig.holder()
-    before = rig.invocation(holder, DB)
-    begin = rig.kill_main_process(holder, DB)
-    rig.wait(lambda: any(rig.invocation(node, DB) not in ("", before) for node in NODES), "db starts again",
-             timeout=_RECOVERY_SEC)
-    rig.wait(lambda: bool(rig.holder()), "the pair is active again", timeout=_RECOVERY_SEC)
-    return _active_after(rig, DB, begin)
+        system.wait(lambda: clock() >= due, "the moment to kill db", timeout=2 * interval)
+    holder = system.holder()
+    before = system.invocation(holder, DB)
+    begin = system.kill_main_process(holder, DB)
+    system.wait(
+        lambda: any(system.invocation(node, DB) not in ("", before) for node in NODES),
+        "db starts again",
+        timeout=_RECOVERY_SEC,
+    )
+    system.wait(lambda: bool(system.holder()), "the pair is active again", timeout=_RECOVERY_SEC)
+    return _active_after(system, DB, begin)
 
 
-def kill_alone(rig: Rig, node: str, unit: str) -> float:
+def kill_alone(system: System, node: str, unit: str) -> float:
     """Kill the main process of a unit that no cluster has to do with; otherwise as ``kill_process``."""
-    before = rig.invocation(node, unit)
-    begin = rig.kill_main_process(node, unit)
-    rig.wait(lambda: rig.invocation(node, unit) not in ("", before) and rig.are_active(node, unit),
+    before = system.invocation(node, unit)
+    begin = system.kill_main_process(node, unit)
+    system.wait(lambda: system.invocation(node, unit) not in ("", before) and system.are_active(node, unit),
              f"{unit} is active again", timeout=_RECOVERY_SEC)
-    return _active_after(rig, unit, begin)
+    return _active_after(system, unit, begin)
 
 
-def last_start(rig: Rig, unit: str) -> float:
+def last_start(system: System, unit: str) -> float:
     """Return the seconds that a unit's latest start took, from PID 1's "Starting" to its "Started"."""
-    last = {event.step: event.usec for event in rig.events((unit,))}
+    last = {event.step: event.usec for event in system.events((unit,))}
     if not 0 < last.get(Step.STARTING, 0) < last.get(Step.ACTIVE, 0):
-        raise SynodError(f"{rig.system}: no journal says how long {unit} took to start")
+        raise SynodError(f"{system.name}: no journal says how long {unit} took to start")
     return (last[Step.ACTIVE] - last[Step.STARTING]) / 1e6
 
 
@@ -107,9 +110,11 @@ def _is_served(replies: Path) -> bool:
     return clock() - max(read_replies(replies)[-1:], default=0) < _REPLY_USEC
 
 
-def _active_after(rig: Rig, unit: str, begin: int) -> float:
+def _active_after(system: System, unit: str, begin: int) -> float:
     """Return the seconds from a moment to the first time that a unit was active after it."""
-    found = [event.usec for event in rig.events((unit,)) if event.step is Step.ACTIVE and event.usec > begin]
+    found = [
+        event.usec for event in system.events((unit,)) if event.step is Step.ACTIVE and event.usec > begin
+    ]
     if not found:
-        raise SynodError(f"{rig.system}: no journal says when {unit} was active again")
+        raise SynodError(f"{system.name}: no journal says when {unit} was active again")
     return (min(found) - begin) / 1e6

@@ -17,9 +17,9 @@ from typing import Final
 
 from bench.log import chart, etcd
 from bench.log.figures import GAP, PAUSE, PROPOSERS, Figures, Measure, p50, p99, result, table, throughput
-from bench.log.hosts import site
+from bench.log.hosts import make_hosts
 from bench.log.ours import Ours
-from bench.log.system import Rig
+from bench.log.system import System
 from bench.log.workload import ENTRY_BYTES
 from synod.base.errors import SynodError
 
@@ -50,44 +50,44 @@ def _measure(rounds: int, seconds: float, output: Path) -> int:
     begin, absence = time.monotonic(), ""
     figures = Figures()
     with ExitStack() as stack:
-        rigs: list[Rig] = [Ours(stack.enter_context(site("blo")))]
+        systems: list[System] = [Ours(stack.enter_context(make_hosts("blo")))]
         try:
             server = etcd.program(output / "etcd")
-            rigs.append(etcd.Etcd(stack.enter_context(site("ble")), server))
+            systems.append(etcd.Etcd(stack.enter_context(make_hosts("ble")), server))
         except SynodError as error:
             absence = str(error)
             print(f"etcd is not measured: {absence}", flush=True)
-        for rig in rigs:
-            rig.start()
+        for system in systems:
+            system.start()
         for number in range(rounds):
             for proposers in PROPOSERS:
-                for rig in rigs:
-                    seen = rig.load(proposers, seconds)
+                for system in systems:
+                    seen = system.load(proposers, seconds)
                     for measure, key in ((throughput, "throughput"), (p50, "p50"), (p99, "p99")):
-                        figures.add(measure(proposers), rig.system, seen[key])
-                    _tell(number, rounds, throughput(proposers), rig.system, seen["throughput"])
-            for measure, look in ((PAUSE, Rig.pause), (GAP, Rig.gap)):
-                for rig in rigs:
-                    seconds_without = look(rig)
-                    figures.add(measure, rig.system, seconds_without)
-                    _tell(number, rounds, measure, rig.system, seconds_without)
-    _report(figures, rigs, absence, output, time.monotonic() - begin)
+                        figures.add(measure(proposers), system.name, seen[key])
+                    _print_progress(number, rounds, throughput(proposers), system.name, seen["throughput"])
+            for measure, look in ((PAUSE, System.pause), (GAP, System.gap)):
+                for system in systems:
+                    seconds_without = look(system)
+                    figures.add(measure, system.name, seconds_without)
+                    _print_progress(number, rounds, measure, system.name, seconds_without)
+    _report(figures, systems, absence, output, time.monotonic() - begin)
     return 0
 
 
-def _tell(number: int, rounds: int, measure: Measure, system: str, value: float) -> None:
+def _print_progress(number: int, rounds: int, measure: Measure, system: str, value: float) -> None:
     text = f"round {number + 1} of {rounds}: {measure.name:<13} {system:<6} {value:9.2f} {measure.unit}"
     print(text, flush=True)
 
 
-def _report(figures: Figures, rigs: list[Rig], absence: str, output: Path, took: float) -> None:
+def _report(figures: Figures, systems: list[System], absence: str, output: Path, took: float) -> None:
     """Print and draw what was seen."""
     print()
     for line in table(figures):
         print(line)
     print(f"\n{_NOTES}")
-    for rig in rigs:
-        print(f"{rig.system} is driven {rig.driven}.")
+    for system in systems:
+        print(f"{system.name} is driven {system.driven}.")
     output.mkdir(parents=True, exist_ok=True)
     picture = output / "log.svg"
     picture.write_text(chart.render(figures), encoding="utf-8")

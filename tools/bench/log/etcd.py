@@ -8,8 +8,8 @@ from typing import ClassVar, Final
 
 from bench.log import etcd_proposer
 from bench.log.figures import PEER
-from bench.log.hosts import NODES, Site
-from bench.log.system import Rig
+from bench.log.hosts import NODES, Hosts
+from bench.log.system import System
 from synod.lab import process
 
 PACKAGE: Final = "etcd-server"
@@ -33,34 +33,34 @@ def program(directory: Path) -> Path:
     return path
 
 
-class Etcd(Rig):
+class Etcd(System):
     """Three servers, and a client beside each."""
 
-    system: ClassVar[str] = PEER
+    name: ClassVar[str] = PEER
     driven: ClassVar[str] = "by a client on the same machine: one HTTP/2 connection, pipelined, in Python"
 
-    def __init__(self, site: Site, server: Path) -> None:
+    def __init__(self, hosts: Hosts, server: Path) -> None:
         """Prepare; ``server`` is etcd's program."""
-        super().__init__(site)
+        super().__init__(hosts)
         self._server = server
 
     def start_node(self, node: str) -> None:
         """Start the server, and the proposer once it can be asked."""
-        start_server(self.site, node, self._server, self.site.disk(node) / "data")
-        self.start_proposer(node, "bench.log.etcd_proposer", self.site.address(node))
+        start_server(self.hosts, node, self._server, self.hosts.disk(node) / "data")
+        self.start_proposer(node, "bench.log.etcd_proposer", self.hosts.address(node))
 
     def leader(self) -> str:
         """Return the one that leads, if all know a leader."""
-        return leader_of([str(self.order(node, "role")) for node in NODES])
+        return leader_of([str(self.request(node, "role")) for node in NODES])
 
 
-def start_server(site: Site, node: str, server: Path, data: Path) -> subprocess.Popen[bytes]:
+def start_server(hosts: Hosts, node: str, server: Path, data: Path) -> subprocess.Popen[bytes]:
     """Start etcd's program on a machine, with its log in the file ``log`` there."""
-    disk, address = site.disk(node), site.address(node)
+    disk, address = hosts.disk(node), hosts.address(node)
     client, peer = f"https://{address}:{etcd_proposer.PORT}", f"https://{address}:{_PEER_PORT}"
     identity = {"cert-file": disk / "tls/node.pem", "key-file": disk / "tls/node.pem",
                 "trusted-ca-file": disk / "tls/authority.pem", "client-cert-auth": "true"}
-    servers = (f"{one}=https://{site.address(one)}:{_PEER_PORT}" for one in NODES)
+    servers = (f"{one}=https://{hosts.address(one)}:{_PEER_PORT}" for one in NODES)
     options = {
         "name": node, "data-dir": data, "logger": "zap", "log-level": "error",
         "listen-client-urls": client, "advertise-client-urls": client,
@@ -69,7 +69,7 @@ def start_server(site: Site, node: str, server: Path, data: Path) -> subprocess.
         **identity, **{f"peer-{key}": value for key, value in identity.items()},
     }
     with (disk / "log").open("ab") as log:
-        return site.run(node, (str(server), *(f"--{key}={value}" for key, value in options.items())),
+        return hosts.run(node, (str(server), *(f"--{key}={value}" for key, value in options.items())),
                         stdout=log, stderr=subprocess.STDOUT)
 
 

@@ -2,7 +2,7 @@
 """Machines that are nothing but a cable and a power switch, for programs of the host.
 
 They have the same bridge, namespaces and control groups as the lab's nodes, but nothing boots. What one
-site leaves when it is killed itself is removed by the next.
+hosts leaves when it is killed itself is removed by the next.
 """
 
 import os
@@ -22,11 +22,11 @@ NODES: Final = ("node1", "node2", "node3")
 _DISKS: Final = Path("/var/tmp")
 
 
-class Site:
+class Hosts:
     """The machines of one system."""
 
     def __init__(self, lab: state.LabState) -> None:
-        """Take over what site() has made."""
+        """Take over what make_hosts() has made."""
         self._lab = lab
 
     def address(self, node: str) -> str:
@@ -66,7 +66,7 @@ class Site:
 
 
 @contextmanager
-def site(name: str) -> Iterator[Site]:
+def make_hosts(name: str) -> Iterator[Hosts]:
     """Make the machines, and remove them with all they run afterwards."""
     require_root()
     if name in remains.labs() and name not in remains.orphans():
@@ -82,6 +82,6 @@ def site(name: str) -> Iterator[Site]:
             for node in NODES:
                 network.plug(lab, node)
                 Path(directory, name, node).mkdir(parents=True)
-            yield Site(lab)
+            yield Hosts(lab)
         finally:
             remains.remove(name, Path(directory))

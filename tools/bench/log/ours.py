@@ -5,19 +5,19 @@ from typing import ClassVar
 
 from bench.log.figures import OURS
 from bench.log.hosts import NODES
-from bench.log.system import Rig, agreed
+from bench.log.system import System, agreed
 
 
-class Ours(Rig):
+class Ours(System):
     """Three processes, each a member with the proposers inside."""
 
-    system: ClassVar[str] = OURS
+    name: ClassVar[str] = OURS
     driven: ClassVar[str] = "in its own process, as the agent does; asyncio tasks that await append()"
 
     def start_node(self, node: str) -> None:
         """Start the member."""
-        self.start_proposer(node, "bench.log.member", *(f"{one}={self.site.address(one)}" for one in NODES))
+        self.start_proposer(node, "bench.log.member", *(f"{one}={self.hosts.address(one)}" for one in NODES))
 
     def leader(self) -> str:
         """Return the leader that all members name."""
-        return agreed([str(self.order(node, "leader")) for node in NODES])
+        return agreed([str(self.request(node, "leader")) for node in NODES])

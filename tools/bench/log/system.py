@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import IO, Any, ClassVar, Final
 
-from bench.log.hosts import NODES, Site
+from bench.log.hosts import NODES, Hosts
 from harness.witness import silence
 from synod.base.errors import SynodError, TimedOutError
 from synod.base.ids import NodeName
@@ -31,25 +31,25 @@ _ANSWER_SEC: Final = 60.0
 """More than any order takes."""
 
 
-class Rig(ABC):
-    """One system, from start() until its site ends."""
+class System(ABC):
+    """One system, from start() until its hosts ends."""
 
-    system: ClassVar[str]
+    name: ClassVar[str]
     """As in the table."""
     driven: ClassVar[str]
     """How its proposers reach it, for people."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, hosts: Hosts) -> None:
         """Give each machine an identity: key and certificate of one authority."""
-        self.site = site
+        self.hosts = hosts
         self._proposers: dict[str, subprocess.Popen[str]] = {}
         authority = create_authority("bench")
         for node in NODES:
             key, name = create_key(), NodeName(node)
-            certificate = issue(authority, name, create_request(name, key), [site.address(node)])
-            save_identity(site.disk(node) / "tls", TlsIdentity(
+            certificate = issue(authority, name, create_request(name, key), [hosts.address(node)])
+            save_identity(hosts.disk(node) / "tls", TlsIdentity(
                 authority_pem=authority.certificate_pem, certificate_pem=certificate, key_pem=key))
-            (site.disk(node) / "certificate.pem").write_bytes(certificate)
+            (hosts.disk(node) / "certificate.pem").write_bytes(certificate)
 
     def start(self) -> None:
         """Start everything, and wait until there is a leader."""
@@ -67,23 +67,23 @@ class Rig(ABC):
 
     def load(self, proposers: int, seconds: float) -> dict[str, float]:
         """Let proposers write on the leader's machine; see orders.load."""
-        answer: dict[str, float] = self.order(self.leader(), f"load {proposers} {seconds}")
+        answer: dict[str, float] = self.request(self.leader(), f"load {proposers} {seconds}")
         return answer
 
     def gap(self) -> float:
         """Cut the leader's power; return for how long another machine could write nothing. Repairs it."""
         leader = self.leader()
         survivor = next(node for node in NODES if node != leader)
-        self._tell(survivor, f"watch {_WATCH_SEC}")
+        self._send(survivor, f"watch {_WATCH_SEC}")
         time.sleep(_CUT_AFTER_SEC)
         begin = time.monotonic()
-        self.site.cut_power(leader)
+        self.hosts.cut_power(leader)
         self._proposers.pop(leader).wait()
-        successes = [int(1e6 * moment) for moment in self._hear(survivor)]
+        successes = [int(1e6 * moment) for moment in self._receive(survivor)]
         found = silence.longest(successes, int(1e6 * begin))
         if found is None:
-            raise SynodError(f"{self.system}: nothing could be written for {_WATCH_SEC:g} s")
-        self.site.plug(leader)
+            raise SynodError(f"{self.name}: nothing could be written for {_WATCH_SEC:g} s")
+        self.hosts.plug(leader)
         self.start_node(leader)
         self.wait_whole()
         return found.seconds
@@ -91,23 +91,23 @@ class Rig(ABC):
     def pause(self) -> float:
         """Keep all processors busy; return the longest time in which nothing could be written."""
         leader = self.leader()
-        loops = [self.site.run(node, (sys.executable, "-c", "while True: pass"))
+        loops = [self.hosts.run(node, (sys.executable, "-c", "while True: pass"))
                  for node in NODES for _ in range(_LOOPS)]  # fmt: skip
         try:
-            successes = self.order(leader, f"watch {_BUSY_SEC}")
+            successes = self.request(leader, f"watch {_BUSY_SEC}")
         finally:
             for loop in loops:
                 loop.kill()
                 loop.wait()
         if self.leader() != leader:
-            print(f"{self.system}: another leader was elected while all processors were busy", flush=True)
+            print(f"{self.name}: another leader was elected while all processors were busy", flush=True)
             self.wait_whole()
         return max((later - earlier for earlier, later in pairwise(successes)), default=_BUSY_SEC)
 
     def wait_whole(self) -> None:
         """Wait until the machines agree on a leader, and give them a moment to catch up."""
         if not wait_until(lambda: bool(self.leader()), timeout=_WHOLE_SEC, poll=0.1):
-            raise TimedOutError(f"{self.system}: no leader within {_WHOLE_SEC:g} s")
+            raise TimedOutError(f"{self.name}: no leader within {_WHOLE_SEC:g} s")
         time.sleep(_SETTLE_SEC)
 
     # Proposers
@@ -115,33 +115,33 @@ class Rig(ABC):
     def start_proposer(self, node: str, module: str, *words: str, stderr: IO[bytes] | None = None) -> None:
         """Start the program that takes orders on a machine; it finds the modules that are found here."""
         environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
-        self._proposers[node] = self.site.run(
-            node, (sys.executable, "-B", "-m", module, str(self.site.disk(node)), *words), env=environment,
+        self._proposers[node] = self.hosts.run(
+            node, (sys.executable, "-B", "-m", module, str(self.hosts.disk(node)), *words), env=environment,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True)
 
-    def order(self, node: str, words: str) -> Any:
+    def request(self, node: str, words: str) -> Any:
         """Give an order and return its answer."""
-        self._tell(node, words)
-        return self._hear(node)
+        self._send(node, words)
+        return self._receive(node)
 
-    def _tell(self, node: str, words: str) -> None:
+    def _send(self, node: str, words: str) -> None:
         proposer = self._proposers[node]
         assert proposer.stdin is not None
         proposer.stdin.write(f"{words}\n")
         proposer.stdin.flush()
 
-    def _hear(self, node: str) -> Any:
+    def _receive(self, node: str) -> Any:
         proposer = self._proposers[node]
         assert proposer.stdout is not None
         # There is one line for each order, so none waits in the buffer.
         if not select.select([proposer.stdout], [], [], _ANSWER_SEC)[0]:
-            raise TimedOutError(f"{self.system}: the proposer on {node} does not answer")
+            raise TimedOutError(f"{self.name}: the proposer on {node} does not answer")
         line = proposer.stdout.readline()
         if not line:
-            raise SynodError(f"{self.system}: the proposer on {node} has ended{self.last_words(node)}")
+            raise SynodError(f"{self.name}: the proposer on {node} has ended{self.log_tail(node)}")
         return json.loads(line)
 
-    def last_words(self, node: str) -> str:
+    def log_tail(self, node: str) -> str:
         """Return how a message ends that tells of a proposer's end."""
         del node
         return ", see above"

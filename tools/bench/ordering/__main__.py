@@ -30,7 +30,7 @@ from bench.ordering.figures import (
     table,
 )
 from bench.ordering.shapes import NODES, Shape, Unit, chain, fan
-from bench.ordering.testbed import ALONE, Rig
+from bench.ordering.testbed import ALONE, Testbed
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 
@@ -69,15 +69,15 @@ def main() -> int:
     try:
         with Lab(_LAB) as lab:
             lab.up(nodes=len((*NODES, ALONE)), release=RELEASE, deb=options.deb)
-            rig = Rig(lab)
-            rig.set_up()
-            rig.install([unit for shape in SHAPES.values() for unit in shape.units])
-            rig.write(ALONE, {unit.name: unit.alone() for unit in (_GATE, _GATED)})
+            testbed = Testbed(lab)
+            testbed.set_up()
+            testbed.install([unit for shape in SHAPES.values() for unit in shape.units])
+            testbed.write(ALONE, {unit.name: unit.alone() for unit in (_GATE, _GATED)})
             for system in SYSTEMS:
-                rig.start(system, _BASE)
+                testbed.start(system, _BASE)
             for number in range(options.rounds):
-                _play(rig, figures, f"round {number + 1} of {options.rounds}")
-            seen = idle.measure(rig)
+                _run_round(testbed, figures, f"round {number + 1} of {options.rounds}")
+            seen = idle.measure(testbed)
     except SynodError as error:
         print(f"bench-ordering: {error}", file=sys.stderr)
         return int(error.exit_status)
@@ -85,15 +85,15 @@ def main() -> int:
     return 0
 
 
-def _play(rig: Rig, figures: Figures, title: str) -> None:
+def _run_round(testbed: Testbed, figures: Figures, title: str) -> None:
     """Start each shape once on either system."""
     for measure, shape in SHAPES.items():
         shapes = dict.fromkeys(SYSTEMS, shape)
         if measure is PROVIDER_UP:
             shapes[GATED] = Shape(units=(_GATED,))
         for system, started in shapes.items():
-            rig.rest(system, started)
-            seconds = rig.start(system, started.last)
+            testbed.rest(system, started)
+            seconds = testbed.start(system, started.last)
             figures.add(measure, system, seconds)
             print(f"{title}: {measure.name:<13} {system:<8} {1000 * seconds:8.1f} ms", flush=True)
 

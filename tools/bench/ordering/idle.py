@@ -8,7 +8,7 @@ from typing import Final
 
 from bench.ordering.figures import Idle
 from bench.ordering.shapes import NODES, Unit
-from bench.ordering.testbed import Rig
+from bench.ordering.testbed import Testbed
 from harness.agent import wait_reported
 from synod.base.errors import SynodError
 
@@ -20,43 +20,43 @@ _REST_SHARE: Final = 0.1
 _MANAGER: Final = 1
 
 
-def measure(rig: Rig) -> Idle:
+def measure(testbed: Testbed) -> Idle:
     """Give the leader many units, for it has the most to do; look on while nothing is asked of anybody."""
-    status = rig.ask("status")
+    status = testbed.ask("status")
     leader = status["leader"]
-    agents = {node: _agent(rig, node) for node in NODES}
-    processes = (agents[leader], _process(rig, leader, _MANAGER))
-    _settle(rig, processes)
+    agents = {node: _agent(testbed, node) for node in NODES}
+    processes = (agents[leader], _process(testbed, leader, _MANAGER))
+    _settle(testbed, processes)
     before = [_memory_kb(process) for process in processes]
     units = [Unit(name=f"idle{number}.service", node=leader) for number in range(UNITS)]
-    rig.write(leader, {unit.name: unit.annotated() for unit in units})
-    wait_reported(rig.lab, [leader], (unit.name for unit in units))
-    _settle(rig, processes)
+    testbed.write(leader, {unit.name: unit.annotated() for unit in units})
+    wait_reported(testbed.lab, [leader], (unit.name for unit in units))
+    _settle(testbed, processes)
     after = [_memory_kb(process) for process in processes]
-    reloads = _reloads(rig, leader)
+    reloads = _reloads(testbed, leader)
     if not reloads:
         raise SynodError("the journal does not say when unit files were read")
     began = {node: _cpu_sec(agent) for node, agent in agents.items()}
     time.sleep(WATCH_SEC)
     percent = {node: 100 * (_cpu_sec(agent) - began[node]) / WATCH_SEC for node, agent in agents.items()}
-    if rig.ask("status")["term"] != status["term"]:
+    if testbed.ask("status")["term"] != status["term"]:
         raise SynodError("there was an election while nothing was to happen")
     agent_kb, manager_kb = ((late - early) / UNITS for early, late in zip(before, after, strict=True))
     return Idle(units=UNITS, cpu_percent=percent.pop(leader), follower_cpu_percent=max(percent.values()),
-                reloads=_reloads(rig, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
+                reloads=_reloads(testbed, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
 
 
-def _agent(rig: Rig, node: str) -> Path:
-    said = rig.run(node, "systemctl", "show", "--property=MainPID", "--value", "synod.service")
-    return _process(rig, node, int(said))
+def _agent(testbed: Testbed, node: str) -> Path:
+    said = testbed.run(node, "systemctl", "show", "--property=MainPID", "--value", "synod.service")
+    return _process(testbed, node, int(said))
 
 
-def _process(rig: Rig, node: str, pid: int) -> Path:
+def _process(testbed: Testbed, node: str, pid: int) -> Path:
     """Return the folder of a process, by its number on the node."""
-    return Path(f"/proc/{rig.lab.pid(node)}/root/proc/{pid}")
+    return Path(f"/proc/{testbed.lab.pid(node)}/root/proc/{pid}")
 
 
-def _settle(rig: Rig, processes: tuple[Path, ...]) -> None:
+def _settle(testbed: Testbed, processes: tuple[Path, ...]) -> None:
     """Wait until all of them are idle."""
 
     def are_idle() -> bool:
@@ -64,7 +64,7 @@ def _settle(rig: Rig, processes: tuple[Path, ...]) -> None:
         time.sleep(_REST_SEC)
         return sum(map(_cpu_sec, processes)) - before < _REST_SHARE * _REST_SEC
 
-    rig.wait(are_idle, "the leader has read its units")
+    testbed.wait(are_idle, "the leader has read its units")
 
 
 def _cpu_sec(process: Path) -> float:
@@ -78,6 +78,6 @@ def _memory_kb(process: Path) -> int:
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
 
 
-def _reloads(rig: Rig, node: str) -> int:
-    said = rig.run(node, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
+def _reloads(testbed: Testbed, node: str) -> int:
+    said = testbed.run(node, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
     return sum(line.startswith("Reloading") for line in said.splitlines())

@@ -26,7 +26,7 @@ _SETTLE_SEC: Final = 120.0
 _POLL_SEC: Final = 0.1
 
 
-class Rig:
+class Testbed:
     """The nodes of a lab."""
 
     def __init__(self, lab: Lab) -> None:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a lane of the picture holds: commands, turns of its node, states of units, requests.
+"""What a lane of the picture holds: commands, changes of its node, states of units, requests.
 
 Whatever has words is a label; labels of one lane are stacked, so that none covers another. Pure.
 """
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from demo.record import Command, Mark, Moment, Step, Turn, Visit
+from demo.record import Change, Command, Mark, Moment, Request, Step
 from demo.timeline import lanes, svg
 from demo.timeline.lanes import Segment, Span
 from demo.timeline.palette import BOLD, FONT, LEFT, RIGHT, UNITS
@@ -17,13 +17,13 @@ from harness.witness.silence import Silence
 ROW: Final = 19.0
 UNIT: Final = 22.0
 _LABEL_MAX: Final = 64
-_TURNS: Final = {
-    Turn.POWER_LOST: ("power lost", "bad"),
-    Turn.POWER_BACK: ("power back", "good"),
-    Turn.OFF: ("off", "turn"),
-    Turn.LOST: ("counted as lost", "turn"),
-    Turn.FENCED: ("fenced: proved to be off", "turn"),
-    Turn.ONLINE: ("online again", "good"),
+_CHANGES: Final = {
+    Change.POWER_LOST: ("power lost", "bad"),
+    Change.POWER_BACK: ("power back", "good"),
+    Change.OFF: ("off", "change"),
+    Change.LOST: ("counted as lost", "change"),
+    Change.FENCED: ("fenced: proved to be off", "change"),
+    Change.ONLINE: ("online again", "good"),
 }
 
 
@@ -119,14 +119,14 @@ def commands(window: Window, found: Iterable[Command]) -> list[Label]:
                   title=command.text) for command in found for left in (window.x(command.begin),)]
 
 
-def turns(window: Window, found: Iterable[Mark]) -> list[Label]:
+def changes(window: Window, found: Iterable[Mark]) -> list[Label]:
     """Return what became of a node."""
-    return [_tick(window.x(mark.usec), *_TURNS[mark.turn]) for mark in found]
+    return [_tick(window.x(mark.usec), *_CHANGES[mark.change]) for mark in found]
 
 
 def skips(window: Window, found: Iterable[Moment], names: dict[str, str]) -> list[Label]:
     """Return where systemd found that a unit is not to be started on the node."""
-    return [_tick(window.x(moment.usec), f"{names.get(moment.unit, moment.unit)} not started here", "turn")
+    return [_tick(window.x(moment.usec), f"{names.get(moment.unit, moment.unit)} not started here", "change")
             for moment in found if moment.step is Step.SKIPPED]
 
 
@@ -154,19 +154,22 @@ def units(window: Window, states: Sequence[Segment], labels: dict[str, str],
     return elements, y + len(rows) * UNIT
 
 
-def darkness(window: Window, found: Iterable[Span], top: float, bottom: float) -> list[str]:
+def outages(window: Window, found: Iterable[Span], top: float, bottom: float) -> list[str]:
     """Draw when a node was off."""
     return [svg.rect(left, top, window.x(span.end) - left, bottom - top, "off", f"{span.node} is off")
             for span in found for left in (window.x(span.begin),)]
 
 
-def requests(window: Window, visits: Iterable[Visit], missed: Iterable[Silence], y: float,
+def requests(window: Window, requests: Iterable[Request], missed: Iterable[Silence], y: float,
              radius: float) -> list[str]:
     """Draw the requests of the client outside, over the time without an answer."""
     elements = [svg.rect(window.x(silence.begin), y - 8, window.x(silence.end) - window.x(silence.begin), 16,
                          "silence", f"no answer for {silence.seconds:.3f} s") for silence in missed]
-    elements += [svg.circle(window.x(visit.usec), y, radius, "answered" if visit.is_answered else "refused")
-                 for visit in visits if window.has(visit.usec)]
+    elements += [
+        svg.circle(window.x(request.usec), y, radius, "answered" if request.is_answered else "refused")
+        for request in requests
+        if window.has(request.usec)
+    ]
     return elements
 
 

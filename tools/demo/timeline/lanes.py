@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
-from demo.record import Mark, Moment, Step, Turn
+from demo.record import Change, Mark, Moment, Step
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +39,7 @@ def segments(moments: Iterable[Moment], end: int, marks: Iterable[Mark] = ()) ->
     """
     found = []
     lasting: dict[tuple[str, str], Moment] = {}
-    events: list[Moment | Mark] = [*moments, *(mark for mark in marks if mark.turn is Turn.POWER_LOST)]
+    events: list[Moment | Mark] = [*moments, *(mark for mark in marks if mark.change is Change.POWER_LOST)]
     for moment in sorted(events, key=lambda event: event.usec):
         if isinstance(moment, Mark):
             ended = [key for key in lasting if key[0] == moment.node]
@@ -56,14 +56,14 @@ def segments(moments: Iterable[Moment], end: int, marks: Iterable[Mark] = ()) ->
     return sorted(found, key=lambda segment: (segment.begin, segment.node, segment.unit))
 
 
-def darkness(marks: Iterable[Mark], end: int) -> list[Span]:
+def outages(marks: Iterable[Mark], end: int) -> list[Span]:
     """Return when nodes were off, in order of the begin."""
     found = []
     since: dict[str, int] = {}
     for mark in sorted(marks, key=lambda mark: mark.usec):
-        if mark.turn in (Turn.POWER_LOST, Turn.OFF):
+        if mark.change in (Change.POWER_LOST, Change.OFF):
             since.setdefault(mark.node, mark.usec)
-        elif mark.turn is Turn.POWER_BACK and mark.node in since:
+        elif mark.change is Change.POWER_BACK and mark.node in since:
             found.append(Span(node=mark.node, begin=since.pop(mark.node), end=mark.usec))
     found += [Span(node=node, begin=begin, end=max(end, begin)) for node, begin in since.items()]
     return sorted(found, key=lambda span: span.begin)

@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Draws a story as one SVG: the whole run on top, then each act on a time scale of its own.
+"""Draws a recording as one SVG: the whole run on top, then each scenario on a time scale of its own.
 
 A lane for each node shows what was typed there, in which state the units were, and when the node was off;
 the last lane shows which requests of the client outside were answered. Yellow marks the evidence for an
-order. Needs nothing but the story.
+order. Needs nothing but the recording.
 """
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from demo.record import OUTSIDE, Act, Gap, Mark, Moment, Story, Turn
+from demo.record import OUTSIDE, Change, Gap, Mark, Moment, Recording, Scenario
 from demo.timeline import bars, lanes, svg
 from demo.timeline.bars import Window
 from demo.timeline.lanes import Segment, Span
@@ -25,20 +25,20 @@ _COLUMN: Final = (WIDTH - 80) / 2
 _TITLE: Final = "Synod: systemd's dependencies across three nodes"
 
 
-def render(story: Story) -> str:
-    """Return the picture of a story, as a document that stands alone."""
-    begin = min((act.begin for act in story.acts), default=0)
-    end = max((act.end for act in story.acts), default=begin)
-    last = max((_window_of(story, act).end for act in story.acts), default=end)
-    canvas = _Canvas(story=story, states=lanes.segments(story.moments, last, story.marks),
-                     darkness=lanes.darkness(story.marks, last))
-    page = [svg.text(MARGIN, 36, _TITLE, "title"), svg.text(MARGIN, 56, story.subtitle, "quiet")]
+def render(recording: Recording) -> str:
+    """Return the picture of a recording, as a document that stands alone."""
+    begin = min((scenario.begin for scenario in recording.scenarios), default=0)
+    end = max((scenario.end for scenario in recording.scenarios), default=begin)
+    last = max((_window_of(recording, scenario).end for scenario in recording.scenarios), default=end)
+    canvas = _Canvas(recording=recording, states=lanes.segments(recording.moments, last, recording.marks),
+                     outages=lanes.outages(recording.marks, last))
+    page = [svg.text(MARGIN, 36, _TITLE, "title"), svg.text(MARGIN, 56, recording.subtitle, "quiet")]
     elements, y = legend(MARGIN, 80)
     page += elements
     elements, y = canvas.overview(begin, max(end, begin + 1), y + 34)
     page += elements
-    for act in story.acts:
-        elements, y = canvas.act(act, y + 34)
+    for scenario in recording.scenarios:
+        elements, y = canvas.scenario(scenario, y + 34)
         page += elements
     height = y + 20
     inside = [DEFINITIONS, svg.rect(0, 0, WIDTH, height, "page"), *page]
@@ -47,109 +47,119 @@ def render(story: Story) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Canvas:
-    """A story, and what is derived from it once."""
+    """A recording, and what is derived from it once."""
 
-    story: Story
+    recording: Recording
     states: Sequence[Segment]
-    darkness: Sequence[Span]
+    outages: Sequence[Span]
 
     def overview(self, begin: int, end: int, y: float) -> tuple[list[str], float]:
         window = Window(begin=begin, end=end)
         elements, bottom = self._panel(window, None, begin, y + 16)
         free = 0.0
-        for act in self.story.acts:
-            x = window.x(act.begin)
+        for scenario in self.recording.scenarios:
+            x = window.x(scenario.begin)
             free = max(free, x) + 20
-            elements += [svg.line(x, y + 10, x, bottom, "edge"), *_number(free - 11, y + 3, act.number)]
+            elements += [svg.line(x, y + 10, x, bottom, "edge"), *_number(free - 11, y + 3, scenario.number)]
         return elements, bottom + 18
 
-    def act(self, act: Act, y: float) -> tuple[list[str], float]:
-        window = _window_of(self.story, act)
-        elements = [*_number(34, y, act.number), svg.text(_CAPTION, y + 5, act.title, "heading")]
-        verdicts, y = _captions(act, y + 24)
-        distances, y = _distances(window, act.gaps, y - 6)
-        origin = _origin_of(self.story, act)
-        drawn, bottom = self._panel(window, act, origin, y)
+    def scenario(self, scenario: Scenario, y: float) -> tuple[list[str], float]:
+        window = _window_of(self.recording, scenario)
+        elements = [*_number(34, y, scenario.number), svg.text(_CAPTION, y + 5, scenario.title, "heading")]
+        verdicts, y = _captions(scenario, y + 24)
+        distances, y = _distances(window, scenario.gaps, y - 6)
+        origin = _origin_of(self.recording, scenario)
+        drawn, bottom = self._panel(window, scenario, origin, y)
         return [*elements, *verdicts, *distances, *drawn], bottom + 18
 
-    def _panel(self, window: Window, act: Act | None, origin: int, y: float) -> tuple[list[str], float]:
-        """Draw all lanes, over a grid whose zero is at ``origin``; words and evidence only for an act."""
+    def _panel(
+        self, window: Window, scenario: Scenario | None, origin: int, y: float
+    ) -> tuple[list[str], float]:
+        """Draw all lanes, over a grid whose zero is at ``origin``; only a scenario has labels."""
         back, front, upper = [], [], y
-        for number, node in enumerate((*self.story.nodes, OUTSIDE)):
+        for number, node in enumerate((*self.recording.nodes, OUTSIDE)):
             top = y
-            drawn, behind, y = (self._client(window, act, top) if node == OUTSIDE
-                                else self._node(window, act, node, top))
+            drawn, behind, y = (self._client(window, scenario, top) if node == OUTSIDE
+                                else self._node(window, scenario, node, top))
             name = "client" if node == OUTSIDE else node
             back += [svg.rect(LEFT, top, RIGHT - LEFT, y - top, "lane" if number % 2 else "band"),
                      svg.text(LEFT - 10, (top + y) / 2 + 4, name, "right"), *behind]
             front += drawn
-        gaps = act.gaps if act is not None else []
+        gaps = scenario.gaps if scenario is not None else []
         return [*back, *_grid(window, origin, upper, y), *_evidence(window, gaps, upper, y), *front], y
 
-    def _node(self, window: Window, act: Act | None, node: str,
+    def _node(self, window: Window, scenario: Scenario | None, node: str,
               top: float) -> tuple[list[str], list[str], float]:
         """Draw a node's lane: what is in it, what is behind that, and where it ends."""
-        marks = [mark for mark in self.story.marks if mark.node == node and window.has(mark.usec)]
-        moments = [moment for moment in self.story.moments
+        marks = [mark for mark in self.recording.marks if mark.node == node and window.has(mark.usec)]
+        moments = [moment for moment in self.recording.moments
                    if moment.node == node and window.has(moment.usec)]
-        labels = [] if act is None else [
-            *bars.turns(window, marks),
-            *bars.commands(window, [command for command in act.commands if command.node == node]),
-            *bars.skips(window, moments, self.story.labels)]
+        labels = [] if scenario is None else [
+            *bars.changes(window, marks),
+            *bars.commands(window, [command for command in scenario.commands if command.node == node]),
+            *bars.skips(window, moments, self.recording.labels)]
         words = bars.stack(labels, top + _PAD)
         states = [segment for segment in lanes.clip(self.states, window.begin, window.end)
                   if segment.node == node]
-        off = [span for span in lanes.clip(self.darkness, window.begin, window.end) if span.node == node]
-        drawn, bottom = bars.units(window, states, self.story.labels, words.bottom)
+        off = [span for span in lanes.clip(self.outages, window.begin, window.end) if span.node == node]
+        drawn, bottom = bars.units(window, states, self.recording.labels, words.bottom)
         if off or not (labels or states):
             bottom = max(bottom, words.bottom + bars.UNIT)
         bottom += _PAD
-        dark = bars.darkness(window, off, words.bottom, bottom)
-        return [*drawn, *words.draw()], [*dark, *words.ticks(bottom)], bottom
+        off_bars = bars.outages(window, off, words.bottom, bottom)
+        return [*drawn, *words.draw()], [*off_bars, *words.ticks(bottom)], bottom
 
-    def _client(self, window: Window, act: Act | None, top: float) -> tuple[list[str], list[str], float]:
+    def _client(
+        self, window: Window, scenario: Scenario | None, top: float
+    ) -> tuple[list[str], list[str], float]:
         """Draw the lane of the client outside, likewise."""
-        missed = [silence for silence in self.story.silences
+        missed = [silence for silence in self.recording.silences
                   if silence.begin < window.end and silence.end > window.begin]
-        labels = [] if act is None else [
+        labels = [] if scenario is None else [
             *bars.silences(window, missed),
-            *bars.commands(window, [command for command in act.commands if command.node == OUTSIDE])]
+            *bars.commands(window, [command for command in scenario.commands if command.node == OUTSIDE])]
         words = bars.stack(labels, top + _PAD)
-        requests = bars.requests(window, self.story.visits, missed, words.bottom + bars.UNIT / 2,
-                                 _DOT if act is not None else _SMALL_DOT)
+        requests = bars.requests(window, self.recording.requests, missed, words.bottom + bars.UNIT / 2,
+                                 _DOT if scenario is not None else _SMALL_DOT)
         return [*words.draw(), *requests], [], words.bottom + bars.UNIT + _PAD
 
 
-def _happenings(story: Story, act: Act) -> list[tuple[int, int]]:
-    """Begin and end of all that happened in an act."""
-    found = [(command.begin, command.end) for command in act.commands]
-    found += [(silence.begin, silence.end) for silence in story.silences
-              if act.begin <= silence.end <= act.end]
-    events: list[Moment | Mark] = [*story.moments, *story.marks]
-    return found + [(event.usec, event.usec) for event in events if act.begin <= event.usec <= act.end]
+def _happenings(recording: Recording, scenario: Scenario) -> list[tuple[int, int]]:
+    """Begin and end of all that happened in a scenario."""
+    found = [(command.begin, command.end) for command in scenario.commands]
+    found += [(silence.begin, silence.end) for silence in recording.silences
+              if scenario.begin <= silence.end <= scenario.end]
+    events: list[Moment | Mark] = [*recording.moments, *recording.marks]
+    return found + [
+        (event.usec, event.usec) for event in events if scenario.begin <= event.usec <= scenario.end
+    ]
 
 
-def _window_of(story: Story, act: Act) -> Window:
+def _window_of(recording: Recording, scenario: Scenario) -> Window:
     """From just before the first thing that happened to just after the last."""
-    found = _happenings(story, act)
-    begin = min((begin for begin, _ in found), default=act.begin)
-    end = max((end for _, end in found), default=act.end)
+    found = _happenings(recording, scenario)
+    begin = min((begin for begin, _ in found), default=scenario.begin)
+    end = max((end for _, end in found), default=scenario.end)
     margin = max((end - begin) // 40, 1000)
     return Window(begin=begin - margin, end=end + margin)
 
 
-def _origin_of(story: Story, act: Act) -> int:
+def _origin_of(recording: Recording, scenario: Scenario) -> int:
     """The first thing that somebody did: typed a command, or switched a node off or on."""
-    deeds = [command.begin for command in act.commands]
-    deeds += [mark.usec for mark in story.marks
-              if act.begin <= mark.usec <= act.end and mark.turn in (Turn.POWER_LOST, Turn.POWER_BACK)]
-    return min(deeds, default=act.begin)
+    inputs = [command.begin for command in scenario.commands]
+    inputs += [
+        mark.usec
+        for mark in recording.marks
+        if scenario.begin <= mark.usec <= scenario.end
+        and mark.change in (Change.POWER_LOST, Change.POWER_BACK)
+    ]
+    return min(inputs, default=scenario.begin)
 
 
-def _captions(act: Act, y: float) -> tuple[list[str], float]:
+def _captions(scenario: Scenario, y: float) -> tuple[list[str], float]:
     """Return the verdicts in two columns, read like lines; one that is too long has a line of its own."""
-    verdicts = [(f"✓ {text}", "kept") for text in act.kept]
-    verdicts += [(f"✗ {text}", "broken") for text in act.broken]
+    verdicts = [(f"✓ {text}", "kept") for text in scenario.kept]
+    verdicts += [(f"✗ {text}", "broken") for text in scenario.broken]
     elements, column = [], 0
     for words, kind in verdicts:
         is_long = svg.width(words, FONT) > _COLUMN - 10

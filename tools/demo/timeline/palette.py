@@ -34,7 +34,7 @@ text { font: 11px 'DejaVu Sans', 'Segoe UI', Helvetica, Arial, sans-serif; fill:
 .answered { fill: #2f9e5f } .refused { fill: #c3cad2 }
 .off { fill: url(#hatch) } .hatch { stroke: #7b8794; stroke-width: 1.6 } .hatched { fill: #d5dae1 }
 .bad { stroke: #b42318; stroke-width: 2 } .good { stroke: #2f9e5f; stroke-width: 2 }
-.turn { stroke: #323f4b; stroke-width: 2 }
+.change { stroke: #323f4b; stroke-width: 2 }
 .halo { paint-order: stroke; stroke: #fff; stroke-width: 3px; stroke-linejoin: round }
 .silence { fill: #d92d20; fill-opacity: .16; stroke: #b42318 } .alarm { fill: #b42318; font-weight: bold }
 """

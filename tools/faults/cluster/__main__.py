@@ -20,7 +20,7 @@ from bench.failover.system import APP, NODES, clock
 from bench.failover.trial import read_replies
 from faults.cluster.kinds import DEB, KINDS, Kind, Then, others
 from faults.cluster.record import Run, result, table
-from faults.cluster.testbed import PAIR, Stage
+from faults.cluster.testbed import PAIR, Testbed
 from harness.load import busy
 from harness.witness import silence
 from harness.witness.stamps import overlaps
@@ -36,54 +36,54 @@ _SERVED_SEC: Final = 5.0
 
 
 class Recorder:
-    """Makes things happen to one stage, and writes down what came of it."""
+    """Makes things happen to one testbed, and writes down what came of it."""
 
-    def __init__(self, stage: Stage, replies: Path, output: Path) -> None:
-        self._stage = stage
+    def __init__(self, testbed: Testbed, replies: Path, output: Path) -> None:
+        self._testbed = testbed
         self._replies = replies
         self._output = output
         self.runs: list[Run] = []
 
     def record(self, kind: Kind, *, is_fenced: bool) -> None:
         """Do one run."""
-        stage = self._stage
+        testbed = self._testbed
         self._prepare(kind)
-        stage.clear_stamps()
-        holder, leader, before = stage.holder(), stage.leader(), stage.newest(APP)
-        bound = PLANNED_SEC if kind.is_planned else stage.bound(led=holder == leader) + kind.boot_sec
+        testbed.clear_stamps()
+        holder, leader, before = testbed.holder(), testbed.leader(), testbed.newest(APP)
+        bound = PLANNED_SEC if kind.is_planned else testbed.bound(led=holder == leader) + kind.boot_sec
         begin = clock()
         wrong, home, away = "", "", bound + _SLACK_SEC
         try:
-            kind.act(stage, holder)
-            stage.wait(lambda: self._is_over(kind, holder), f"{kind.text}: the pair is active",
+            kind.inject(testbed, holder)
+            testbed.wait(lambda: self._is_over(kind, holder), f"{kind.text}: the pair is active",
                        timeout=bound + _SLACK_SEC)
-            now = stage.newest(APP)
+            now = testbed.newest(APP)
             home, away = now.node, max(0.0, now.since - begin / 1e6) if now.run != before.run else 0.0
             wrong = kind.fault(away, bound)
         except SynodError as error:
             wrong = str(error)
         address = self._missed(begin)
-        self._mend(kind)
-        found = tuple(str(pair) for unit in PAIR for pair in overlaps(stage.copies(unit)))
+        self._repair(kind)
+        found = tuple(str(pair) for unit in PAIR for pair in overlaps(testbed.copies(unit)))
         run = Run(number=len(self.runs) + 1, kind=kind.name, text=kind.text, is_fenced=is_fenced,
                   holder=holder, leader=leader, home=home, away_sec=round(away, 3), address_sec=address,
                   bound_sec=bound, overlaps=found, wrong=wrong)
         self._keep(run)
 
     def _prepare(self, kind: Kind) -> None:
-        stage = self._stage
-        stage.settle()
+        testbed = self._testbed
+        testbed.settle()
         if kind.stop_sec:
-            stage.let_stop_take(kind.stop_sec)
+            testbed.let_stop_take(kind.stop_sec)
         if kind.leads is not None:
-            holder = stage.holder()
-            stage.lead_from(*([holder] if kind.leads else others(holder)))
-            stage.settle()
+            holder = testbed.holder()
+            testbed.lead_from(*([holder] if kind.leads else others(holder)))
+            testbed.settle()
 
     def _is_over(self, kind: Kind, holder: str) -> bool:
-        if not all(map(self._stage.runs, PAIR)):
+        if not all(map(self._testbed.runs, PAIR)):
             return False
-        return kind.then is not Then.MOVES or self._stage.newest(APP).node != holder
+        return kind.then is not Then.MOVES or self._testbed.newest(APP).node != holder
 
     def _missed(self, begin: int) -> float | None:
         """Return how long the client outside went without a reply, once it gets one again."""
@@ -96,12 +96,12 @@ class Recorder:
             time.sleep(0.05)
         return None
 
-    def _mend(self, kind: Kind) -> None:
-        stage = self._stage
-        stage.lab.heal()
-        stage.settle()
+    def _repair(self, kind: Kind) -> None:
+        testbed = self._testbed
+        testbed.lab.heal()
+        testbed.settle()
         if kind.stop_sec:
-            stage.let_stop_take(0)
+            testbed.let_stop_take(0)
 
     def _keep(self, run: Run) -> None:
         self.runs.append(run)
@@ -112,7 +112,7 @@ class Recorder:
         figures = f"{run.away_sec:>7.3f} s of {run.bound_sec:.2f}"
         print(f"{run.number:>4} {run.text:<40} {fenced:<6} {figures}{verdict}", flush=True)
         if not run.is_good:
-            print(*self._stage.last_words(), sep="\n", flush=True)
+            print(*self._testbed.journal_tail(), sep="\n", flush=True)
 
 
 def main() -> int:
@@ -146,23 +146,23 @@ def _record(kinds: list[Kind], runs: int, release: str, deb: Path, output: Path)
     output.mkdir(parents=True, exist_ok=True)
     record = output / "runs.jsonl"
     record.unlink(missing_ok=True)
-    with Lab(Stage.lab_name) as lab, tempfile.TemporaryDirectory(prefix="synod-faults-") as scratch:
+    with Lab(Testbed.lab_name) as lab, tempfile.TemporaryDirectory(prefix="synod-faults-") as scratch:
         lab.up(nodes=len(NODES), release=release, deb=deb, on_reset="boot")
-        stage, replies = Stage(lab), Path(scratch, "replies")
+        testbed, replies = Testbed(lab), Path(scratch, "replies")
         replies.touch()
-        stage.put(deb, DEB)
-        recorder = Recorder(stage, replies, record)
+        testbed.put(deb, DEB)
+        recorder = Recorder(testbed, replies, record)
         try:
-            stage.set_up()
-            stage.start_client(replies)
+            testbed.set_up()
+            testbed.start_client(replies)
             for is_fenced, half in ((False, runs - runs // 2), (True, runs // 2)):
                 if is_fenced and half:
-                    stage.settle()
-                    stage.enable_fencing()
+                    testbed.settle()
+                    testbed.enable_fencing()
                 for kind in itertools.islice(itertools.cycle(kinds), half):
                     recorder.record(kind, is_fenced=is_fenced)
         finally:
-            stage.stop_client()
+            testbed.stop_client()
             _report(recorder.runs, record, time.monotonic() - begin)
     return 0 if recorder.runs and all(run.is_good for run in recorder.runs) else 1
 

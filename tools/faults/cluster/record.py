@@ -23,7 +23,7 @@ class Run:
     home: str
     """Where app runs afterwards; empty if it does not."""
     away_sec: float
-    """From the beginning of the deed to the first stamp of app's new run; 0 when it was not restarted."""
+    """From the beginning of the fault to the first stamp of app's new run; 0 when it was not restarted."""
     address_sec: float | None
     """The longest time that the client outside went without a reply; None: it never got one again."""
     bound_sec: float

@@ -39,7 +39,7 @@ _READY_SEC: Final = 30.0
 _RESTART_SEC: Final = 60.0
 
 
-class Stage(Ours):
+class Testbed(Ours):
     """The cluster that things happen to."""
 
     lab_name: ClassVar[str] = "faults"

@@ -17,13 +17,13 @@ from typing import Final
 
 from faults.log.engines import Embedded, Etcd
 from faults.log.kinds import KINDS
-from faults.log.members import stage
+from faults.log.members import start_members
 from faults.log.record import Run, result, table
 from faults.log.recorder import Recorder, drawn
 from synod.base.errors import SynodError
 
 RUNS: Final = 5 * len(KINDS)
-ENGINES: Final = {engine.system: engine for engine in (Embedded, Etcd)}
+ENGINES: Final = {engine.name: engine for engine in (Embedded, Etcd)}
 
 
 def main() -> int:
@@ -49,7 +49,7 @@ def main() -> int:
         old.unlink()
     try:
         for engine in options.engine or ENGINES:
-            with stage(ENGINES[engine]) as members:
+            with start_members(ENGINES[engine]) as members:
                 recorder = Recorder(members, options.output)
                 kinds = [kind for kind in KINDS if kind.name in wanted]
                 for kind, rng in drawn(options.seed, options.runs, kinds):

@@ -11,7 +11,7 @@ import secrets
 from itertools import count
 from typing import Final
 
-from faults.log.histories import Pen
+from faults.log.histories import HistoryWriter
 from synod.base.errors import SynodError
 from synod.base.ids import NodeName
 from synod.base.usec import USEC_PER_MSEC, Usec
@@ -27,7 +27,7 @@ WRITERS: Final = 2
 """On each node, each with one call at a time. One more only reads: it goes on where no write does."""
 _PAUSE_SEC: Final = 0.08
 """At the most, between two calls: the faults are tested, not the speed."""
-_TIMEOUT_SEC: Final = Usec(700 * USEC_PER_MSEC)
+_TIMEOUT: Final = Usec(700 * USEC_PER_MSEC)
 _TRIES: Final = 8
 _SNAPSHOT_ENTRIES: Final = 150
 _READ: Final = ("read",)
@@ -62,17 +62,19 @@ class Copy:
 class Clients:
     """Those of one run, from their making until rest()."""
 
-    def __init__(self, log: OrderedLog, copy: Copy, name: NodeName, run: str, pen: Pen) -> None:
-        """Begin to play; ``run`` is a part of the names of registers and requests."""
+    def __init__(
+        self, log: OrderedLog, copy: Copy, name: NodeName, run: str, history: HistoryWriter
+    ) -> None:
+        """Begin to work; ``run`` is a part of the names of registers and requests."""
         self._log = log
         self._copy = copy
         self._name = name
         self._run = run
         self._boot = f"{run}-{secrets.token_hex(4)}"
-        self._pen = pen
+        self._history = history
         self._numbers = count(1)
         self._is_resting = False
-        self._tasks = [asyncio.create_task(self._play(writes=number < WRITERS))
+        self._tasks = [asyncio.create_task(self._work(writes=number < WRITERS))
                        for number in range(WRITERS + 1)]
 
     async def rest(self) -> None:
@@ -80,7 +82,7 @@ class Clients:
         self._is_resting = True
         await asyncio.gather(*self._tasks)
 
-    async def _play(self, *, writes: bool) -> None:
+    async def _work(self, *, writes: bool) -> None:
         while not self._is_resting:
             await asyncio.sleep(random.uniform(0, _PAUSE_SEC))
             key, number = f"{self._run}.{random.randrange(KEYS)}", next(self._numbers)
@@ -90,7 +92,7 @@ class Clients:
 
     async def _ask(self, number: int, key: str, call: Call) -> None:
         req = ReqId(client=self._name, boot=self._boot, seq=number)
-        operation = self._pen.begin(_client(req), key, call)
+        operation = self._history.begin(_client(req), key, call)
         is_open = False
         for _ in range(_TRIES):
             try:
@@ -99,19 +101,19 @@ class Clients:
                 is_open |= not error.is_definite
                 await asyncio.sleep(random.uniform(0, _PAUSE_SEC))
             else:
-                self._pen.end(operation, answer)
+                self._history.end(operation, answer)
                 return
         if not is_open:
-            self._pen.fail(operation)
+            self._history.fail(operation)
 
     # The copy is complete when the log has answered: who follows it was woken before.
 
     async def _read(self, key: str) -> Value:
-        await self._log.barrier(timeout_usec=_TIMEOUT_SEC)
+        await self._log.barrier(timeout_usec=_TIMEOUT)
         return self._copy.registers.values.get(key)
 
     async def _write(self, req: ReqId, payload: bytes) -> Value:
-        await self._log.append(payload, req=req, timeout_usec=_TIMEOUT_SEC)
+        await self._log.append(payload, req=req, timeout_usec=_TIMEOUT)
         return self._copy.registers.answers[req]
 
 

@@ -1,34 +1,34 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The engines that are put on the stage: what runs on a machine, and who leads."""
+"""The engines that are put on the members: what runs on a machine, and who leads."""
 
 import subprocess
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from bench.log import etcd
-from bench.log.hosts import NODES, Site
+from bench.log.hosts import NODES, Hosts
 from bench.log.system import agreed
-from faults.log.members import Stage
+from faults.log.members import Members
 
 _SERVER: Final = Path("/usr/bin/etcd")
 _FAILED: Final = b"The log cannot be written"
 """What a member of the embedded log says when its disk has failed."""
 
 
-class Embedded(Stage):
+class Embedded(Members):
     """Each member is one process, with its clients inside."""
 
-    system: ClassVar[str] = "embedded"
+    name: ClassVar[str] = "embedded"
 
-    def __init__(self, site: Site, module: str = "faults.log.member") -> None:
+    def __init__(self, hosts: Hosts, module: str = "faults.log.member") -> None:
         """Prepare; ``module`` is the program."""
-        super().__init__(site)
+        super().__init__(hosts)
         self._module = module
-        self._heard: dict[str, int] = {}  # bytes of the journal from earlier lives
+        self._offsets: dict[str, int] = {}  # bytes of the journal from earlier lives
 
     def start_node(self, node: str) -> None:
         """Start the member."""
-        self._heard[node] = self.said(node).stat().st_size if self.said(node).exists() else 0
+        self._offsets[node] = self.stderr_file(node).stat().st_size if self.stderr_file(node).exists() else 0
         self.start_clients(node, self._module)
 
     def voter(self, node: str) -> subprocess.Popen[Any]:
@@ -37,27 +37,27 @@ class Embedded(Stage):
 
     def has_noticed(self, node: str) -> bool:
         """Whether the member has said so in this life."""
-        return _FAILED in self.said(node).read_bytes()[self._heard[node]:]
+        return _FAILED in self.stderr_file(node).read_bytes()[self._offsets[node]:]
 
     def leader(self) -> str:
         """Return the leader that all members name."""
-        return agreed([str(self.order(node, "leader")) for node in NODES])
+        return agreed([str(self.request(node, "leader")) for node in NODES])
 
 
-class Etcd(Stage):
+class Etcd(Members):
     """Each machine has Debian's etcd-server and, in a process of their own, clients that ask it first."""
 
-    system: ClassVar[str] = "etcd"
+    name: ClassVar[str] = "etcd"
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, hosts: Hosts) -> None:
         """Prepare."""
-        super().__init__(site)
+        super().__init__(hosts)
         self._servers: dict[str, subprocess.Popen[bytes]] = {}
 
     def start_node(self, node: str) -> None:
         """Start the server, and the clients unless they have outlived it."""
-        data = self.site.disk(node) / "disk/etcd"
-        self._servers[node] = etcd.start_server(self.site, node, _SERVER, data)
+        data = self.hosts.disk(node) / "disk/etcd"
+        self._servers[node] = etcd.start_server(self.hosts, node, _SERVER, data)
         if node not in self._proposers:
             self.start_clients(node, "faults.log.etcd_member")
 
@@ -71,4 +71,4 @@ class Etcd(Stage):
 
     def leader(self) -> str:
         """Return the server that leads, if all know a leader and all logs can be used."""
-        return etcd.leader_of([str(self.order(node, "leader")) for node in NODES])
+        return etcd.leader_of([str(self.request(node, "leader")) for node in NODES])

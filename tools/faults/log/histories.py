@@ -17,7 +17,7 @@ from synod.sim.core.history import Call, Operation, Value, specify
 from synod.sim.core.linearizability import UndecidedError, check
 
 
-class Pen:
+class HistoryWriter:
     """Writes one file; times are microseconds of CLOCK_BOOTTIME, which all nodes share."""
 
     def __init__(self, path: Path) -> None:
@@ -46,7 +46,7 @@ class Pen:
 
 
 def collect(lines: Iterable[str]) -> list[Operation]:
-    """Return the operations of files of a Pen; each call has a client's name of its own."""
+    """Return the operations of files of a HistoryWriter; each call has a client's name of its own."""
     operations: dict[str, Operation] = {}
     for line in lines:
         if not line.endswith("\n"):

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from faults.log.clients import Clients, Copy
-from faults.log.histories import Pen
+from faults.log.histories import HistoryWriter
 from synod.base.errors import NotQuorateError
 from synod.base.ids import NodeName
 from synod.log.runtime.driver import Driver
@@ -82,8 +82,8 @@ async def serve(make: Make, place: Path, addresses: Addresses, asked: Asked) -> 
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         answer: object = None
         match line.split():
-            case ["play", run, file]:
-                clients = Clients(log, copy, identity.node, run, Pen(Path(file)))
+            case ["work", run, file]:
+                clients = Clients(log, copy, identity.node, run, HistoryWriter(Path(file)))
             case ["rest"] if clients is not None:
                 await clients.rest()
             case ["sum", run]:

@@ -15,8 +15,8 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
-from bench.log.hosts import NODES, Site, site
-from bench.log.system import Rig
+from bench.log.hosts import NODES, Hosts, make_hosts
+from bench.log.system import System
 from faults.log import disk
 from faults.log.disk import Disk
 from faults.log.histories import Sum, collect
@@ -30,15 +30,15 @@ _NOTICED_SEC: Final = 10.0
 _LAST_LINES: Final = 40
 
 
-class Stage(Rig):
+class Members(System):
     """The members that things happen to, whichever engine they belong to."""
 
     driven: ClassVar[str] = "by clients on each machine"
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, hosts: Hosts) -> None:
         """Give each machine a disk."""
-        super().__init__(site)
-        self._disks = {node: Disk(site.disk(node)) for node in NODES}
+        super().__init__(hosts)
+        self._disks = {node: Disk(hosts.disk(node)) for node in NODES}
         self._off: set[str] = set()
         self._frozen: set[str] = set()
         self._run = ""
@@ -53,20 +53,20 @@ class Stage(Rig):
         """Whether that process has found out that its disk is full."""
 
     def start_clients(self, node: str, module: str) -> None:
-        """Start the program with a machine's clients, and let them play if there is a run."""
-        with self.said(node).open("ab") as log:
-            self.start_proposer(node, module, *(f"{one}={self.site.address(one)}" for one in NODES),
+        """Start the program with a machine's clients, and let them work if there is a run."""
+        with self.stderr_file(node).open("ab") as log:
+            self.start_proposer(node, module, *(f"{one}={self.hosts.address(one)}" for one in NODES),
                                 stderr=log)
         if self._run:
-            self._play(node)
+            self._work(node)
 
-    def said(self, node: str) -> Path:
+    def stderr_file(self, node: str) -> Path:
         """Return the file with what that program wrote to its journal."""
-        return self.site.disk(node) / "said"
+        return self.hosts.disk(node) / "said"
 
-    def last_words(self, node: str) -> str:
-        """Quote the end of that file, and of a server's log: they go with the stage."""
-        files = [path for path in (self.said(node), self.site.disk(node) / "log") if path.exists()]
+    def log_tail(self, node: str) -> str:
+        """Quote the end of that file, and of a server's log: they go with the members."""
+        files = [path for path in (self.stderr_file(node), self.hosts.disk(node) / "log") if path.exists()]
         ends = (path.read_text(errors="replace").splitlines()[-_LAST_LINES:] for path in files)
         return "\n".join([":", *chain.from_iterable(ends)])
 
@@ -75,23 +75,23 @@ class Stage(Rig):
         try:
             super().wait_whole()
         except TimedOutError as error:
-            words = (f"{node} (status {self.voter(node).poll()}){self.last_words(node)}" for node in NODES)
+            words = (f"{node} (status {self.voter(node).poll()}){self.log_tail(node)}" for node in NODES)
             raise TimedOutError("\n".join((str(error), *words))) from error
 
     # Runs
 
     def begin(self, run: str) -> None:
-        """Let clients play on all nodes."""
+        """Let clients work on all nodes."""
         self._run = run
         for node in NODES:
-            self._play(node)
+            self._work(node)
 
     def end(self) -> tuple[list[Operation], dict[str, Sum]]:
         """Let all clients rest; return what they were told, and what the log comes to on each node."""
         for node in NODES:
-            self.order(node, "rest")
-        sums = {node: Sum(**self.order(node, f"sum {self._run}")) for node in NODES}
-        files = [path for node in NODES for path in self.site.disk(node).glob(f"{self._run}.*.jsonl")]
+            self.request(node, "rest")
+        sums = {node: Sum(**self.request(node, f"sum {self._run}")) for node in NODES}
+        files = [path for node in NODES for path in self.hosts.disk(node).glob(f"{self._run}.*.jsonl")]
         self._run = ""
         lines = []
         for path in files:
@@ -100,11 +100,11 @@ class Stage(Rig):
             path.unlink()
         return collect(lines), sums
 
-    def _play(self, node: str) -> None:
+    def _work(self, node: str) -> None:
         self._lives += 1
-        self.order(node, f"play {self._run} {self.site.disk(node)}/{self._run}.{self._lives}.jsonl")
+        self.request(node, f"work {self._run} {self.hosts.disk(node)}/{self._run}.{self._lives}.jsonl")
 
-    # Deeds
+    # Faults
 
     def kill(self, node: str) -> None:
         """Kill a member with SIGKILL; its machine stays."""
@@ -120,18 +120,18 @@ class Stage(Rig):
     def cut_power(self, nodes: Sequence[str]) -> None:
         """Cut the power of machines, and take what their disks were not asked to keep."""
         for node in nodes:
-            self.site.unplug(node)
+            self.hosts.unplug(node)
         # Killed before the disk fails, so that no program sees that; and not waited for, or it could sync.
         for node in nodes:
             self.voter(node).kill()
             self._disks[node].cut_power()
         for node in nodes:
-            self.site.cut_power(node)
+            self.hosts.cut_power(node)
             self.voter(node).wait()
             self._proposers.pop(node).wait()
             self._disks[node].unmount()
             self._disks[node].mount()
-            self.site.plug(node)
+            self.hosts.plug(node)
             self._off.add(node)
 
     def fill(self, node: str) -> None:
@@ -141,9 +141,9 @@ class Stage(Rig):
             raise TimedOutError(f"{node} has not noticed within {_NOTICED_SEC:g} s that its disk is full")
         self.kill(node)
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """Undo everything, and wait until all follow one leader."""
-        self.site.heal()
+        self.hosts.heal()
         for node in self._frozen:
             self.voter(node).send_signal(signal.SIGCONT)
         self._frozen.clear()
@@ -156,14 +156,14 @@ class Stage(Rig):
 
 
 @contextmanager
-def stage(make: Callable[[Site], Stage]) -> Iterator[Stage]:
+def start_members(make: Callable[[Hosts], Members]) -> Iterator[Members]:
     """Start three members, and remove them with all they left afterwards."""
     for left in remains.orphans():
         if left.startswith(_LABS):
             disk.release(left)
             remains.remove(left, Path("/var/tmp"))
     name = f"{_LABS}{os.getpid()}"
-    with site(name) as made:
+    with make_hosts(name) as made:
         try:
             members = make(made)
             members.start()

@@ -39,7 +39,7 @@ class Run:
         return json.dumps(asdict(self))
 
 
-def stillness(operations: Iterable[Operation], begin: int) -> float | None:
+def longest_gap(operations: Iterable[Operation], begin: int) -> float | None:
     """Return for how many seconds nobody was answered around or after ``begin``."""
     found = silence.longest(sorted(one.ended for one in operations if one.ended is not None), begin)
     return round(found.seconds, 3) if found is not None else None

@@ -9,8 +9,8 @@ from typing import Final
 
 from faults.log.histories import dump, faults
 from faults.log.kinds import KINDS, Kind, others
-from faults.log.members import Stage
-from faults.log.record import Run, stillness
+from faults.log.members import Members
+from faults.log.record import Run, longest_gap
 from synod.log.runtime.clock import now
 
 _BEFORE_SEC: Final = 0.7
@@ -18,7 +18,7 @@ _AFTER_SEC: Final = 0.5
 
 
 def drawn(seed: int, count: int, kinds: Sequence[Kind] = KINDS) -> Iterator[tuple[Kind, random.Random]]:
-    """Yield what happens, each with its dice: every kind once in random order, then all again."""
+    """Yield what happens, each with its rng: every kind once in random order, then all again."""
     rng, round_ = random.Random(seed), list[Kind]()
     for number in range(count):
         if not round_:
@@ -29,32 +29,32 @@ def drawn(seed: int, count: int, kinds: Sequence[Kind] = KINDS) -> Iterator[tupl
 class Recorder:
     """Records the runs of one engine."""
 
-    def __init__(self, stage: Stage, output: Path) -> None:
+    def __init__(self, members: Members, output: Path) -> None:
         """``output`` gets runs.jsonl, and the histories of bad runs."""
-        self._stage = stage
+        self._members = members
         self._output = output
         self.runs: list[Run] = []
 
     def record(self, kind: Kind, rng: random.Random) -> Run:
         """Do one run."""
-        stage, number = self._stage, len(self.runs) + 1
-        leader = stage.leader()
+        members, number = self._members, len(self.runs) + 1
+        leader = members.leader()
         node = leader if kind.leads else rng.choice(others(leader))
-        stage.begin(f"r{number}")
+        members.begin(f"r{number}")
         time.sleep(_BEFORE_SEC)
         begin = now()
-        kind.act(stage, node, rng)
-        stage.mend()
+        kind.inject(members, node, rng)
+        members.repair()
         time.sleep(_AFTER_SEC)
-        operations, sums = stage.end()
-        run = Run(number=number, engine=stage.system, kind=kind.name, text=kind.text, node=node,
+        operations, sums = members.end()
+        run = Run(number=number, engine=members.name, kind=kind.name, text=kind.text, node=node,
                   leader=leader, operations=len(operations),
                   unknown=sum(one.ended is None for one in operations),
-                  still_sec=stillness(operations, begin), wrong=tuple(faults(operations, sums)))
+                  still_sec=longest_gap(operations, begin), wrong=tuple(faults(operations, sums)))
         self.runs.append(run)
         with (self._output / "runs.jsonl").open("a", encoding="utf-8") as file:
             file.write(run.line() + "\n")
         if not run.is_good:
-            with (self._output / f"{stage.system}-{number}.jsonl").open("w", encoding="utf-8") as file:
+            with (self._output / f"{members.name}-{number}.jsonl").open("w", encoding="utf-8") as file:
                 file.writelines(dump(operations, sums))
         return run

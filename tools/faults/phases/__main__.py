@@ -14,7 +14,7 @@ from conformance.runner import form
 from faults.phases import record
 from faults.phases.cells import FAULTS, NODES, Fault
 from faults.phases.record import Cell
-from faults.phases.runner import Stage
+from faults.phases.runner import Runner
 from synod.base.errors import SynodError
 from synod.lab.cluster import Lab
 
@@ -48,18 +48,18 @@ def _record(faults: list[Fault], release: str, deb: Path, output: Path) -> list[
     found: list[Cell] = []
     with Lab("phases") as lab, (output / "cells.jsonl").open("w", encoding="utf-8") as file:
         lab.up(nodes=3, release=release, deb=deb, on_reset="boot")
-        stage = Stage(lab)
+        runner = Runner(lab)
         form(lab)
-        stage.install()
+        runner.install()
         print(record.head(), flush=True)
         for fault in faults:
-            cells = record.cells_of(fault, stage.play(fault))
+            cells = record.cells_of(fault, runner.run(fault))
             print(record.row(cells), flush=True)
             print(*(cell.line() for cell in cells), sep="\n", file=file, flush=True)
             wrong = [f"  {cell.phase.text}: {text}" for cell in cells for text in cell.wrong]
             print(*wrong, sep="\n", end="\n" if wrong else "", flush=True)
             for node in NODES if wrong else ():
-                (output / f"{fault.name}-{node}.txt").write_text(stage.testimony(node), encoding="utf-8")
+                (output / f"{fault.name}-{node}.txt").write_text(runner.journal_text(node), encoding="utf-8")
             found += cells
     return found
 

@@ -29,7 +29,7 @@ STOP_SEC: Final = 2
 """How long its dependents take to stop: begun after two seconds without a lease, in time before its end."""
 TIMEOUT_SEC: Final = 15
 """DependencyTimeoutSec= of all units."""
-TURN_SEC: Final = 5.0
+SLACK_SEC: Final = 5.0
 """What a step may take beyond its own time: an agent's restart or an election, on a busy machine."""
 LOSS_SEC: Final = 8.0
 """Until a lost node's lease is certainly over, by the log's word: ``synodctl bounds`` and a second more."""
@@ -85,10 +85,10 @@ LATE: Final = Phase(name="late", text="a start comes right after the fault", is_
 WAITING: Final = Phase(name="waiting", text="a start waits for the provider", is_up=False, commands=_START,
                        moment=(DB, "activating"), takes_sec=START_SEC)  # fmt: skip
 RUNNING: Final = Phase(name="running", text="all of them run")
-STOPPING: Final = Phase(name="stopping", text="a stop waits for the dependants",
+STOPPING: Final = Phase(name="stopping", text="a stop waits for the dependents",
                         commands=(Command(node=PROVIDER, verb="stop", roles=(DB,)),),
                         moment=(WEB, "deactivating"), takes_sec=STOP_SEC, after=(AID,))  # fmt: skip
-RESTARTING: Final = Phase(name="restarting", text="a restart waits for the dependants", commands=_RESTART,
+RESTARTING: Final = Phase(name="restarting", text="a restart waits for the dependents", commands=_RESTART,
                           moment=(WEB, "deactivating"), takes_sec=STOP_SEC + START_SEC)  # fmt: skip
 RETURNING: Final = Phase(name="returning", text="a restarted provider is on its way up", commands=_RESTART,
                          moment=(DB, "activating"), takes_sec=START_SEC)  # fmt: skip
@@ -117,7 +117,7 @@ class Fault:
     text: str
     kills: tuple[str, ...] = ()
     """Nodes whose agents are killed."""
-    darkens: str = ""
+    powers_off: str = ""
     """The node that loses power."""
     cuts: tuple[tuple[str, str], ...] = ()
     """Ways on which nothing arrives any more: from, to."""
@@ -129,7 +129,7 @@ class Fault:
         """The node that the others have to take for lost; empty if there is none."""
         ends = {node for way in self.cuts for node in way}
         middle = [node for node in ends if all(node in way for way in self.cuts)]
-        return self.darkens or (middle[0] if len(middle) == 1 else "")
+        return self.powers_off or (middle[0] if len(middle) == 1 else "")
 
 
 def _around(node: str) -> tuple[tuple[str, str], ...]:
@@ -141,26 +141,26 @@ _THERE: Final = (PROVIDER, DEPENDENT)
 _BACK: Final = (DEPENDENT, PROVIDER)
 FAULTS: Final = (
     Fault(name="kill-provider", text="kill -9 of the provider's agent", kills=(PROVIDER,)),
-    Fault(name="kill-dependant", text="kill -9 of the dependants' agent", kills=(DEPENDENT,)),
+    Fault(name="kill-dependent", text="kill -9 of the dependents' agent", kills=(DEPENDENT,)),
     Fault(name="kill-leader", text="kill -9 of the leader", kills=(OTHER,)),
     Fault(name="kill-all", text="kill -9 of all agents", kills=NODES),
-    Fault(name="power-provider", text="power loss of the provider's node", darkens=PROVIDER),
-    Fault(name="power-dependant", text="power loss of the dependants' node", darkens=DEPENDENT),
-    Fault(name="power-leader", text="power loss of the leader's node", darkens=OTHER),
-    Fault(name="cut-there", text="link cut from provider to dependants", cuts=(_THERE,)),
-    Fault(name="cut-back", text="link cut from dependants to provider", cuts=(_BACK,)),
+    Fault(name="power-provider", text="power loss of the provider's node", powers_off=PROVIDER),
+    Fault(name="power-dependent", text="power loss of the dependents' node", powers_off=DEPENDENT),
+    Fault(name="power-leader", text="power loss of the leader's node", powers_off=OTHER),
+    Fault(name="cut-there", text="link cut from provider to dependents", cuts=(_THERE,)),
+    Fault(name="cut-back", text="link cut from dependents to provider", cuts=(_BACK,)),
     Fault(name="cut-both", text="link cut both ways", cuts=(_THERE, _BACK)),
     Fault(name="alone-provider", text="provider's node cut off from all", cuts=_around(PROVIDER)),
-    Fault(name="alone-dependant", text="dependants' node cut off from all", cuts=_around(DEPENDENT)),
+    Fault(name="alone-dependent", text="dependents' node cut off from all", cuts=_around(DEPENDENT)),
     Fault(name="kill-provider-leads", text="kill -9 of the provider's agent, which leads",
           kills=(PROVIDER,), leader=PROVIDER),
     Fault(name="power-provider-leads", text="power loss of the provider's node, which leads",
-          darkens=PROVIDER, leader=PROVIDER),
-    Fault(name="power-dependant-leads", text="power loss of the dependants' node, which leads",
-          darkens=DEPENDENT, leader=DEPENDENT),
+          powers_off=PROVIDER, leader=PROVIDER),
+    Fault(name="power-dependent-leads", text="power loss of the dependents' node, which leads",
+          powers_off=DEPENDENT, leader=DEPENDENT),
     Fault(name="cut-provider-leads", text="link cut both ways, the provider leads", cuts=(_THERE, _BACK),
           leader=PROVIDER),
-    Fault(name="cut-dependant-leads", text="link cut both ways, the dependants lead", cuts=(_THERE, _BACK),
+    Fault(name="cut-dependent-leads", text="link cut both ways, the dependents lead", cuts=(_THERE, _BACK),
           leader=DEPENDENT),
 )
 
@@ -173,13 +173,13 @@ class Expected:
     rule: str
     is_refused: bool | None = False
     """Whether the commands fail, and say why; None: either will do. A node without power owes no answer."""
-    within_sec: float = TURN_SEC
+    within_sec: float = SLACK_SEC
     """How long the answers may take, beyond the commands' own time."""
     is_stop_ordered: bool = True
     """Whether db may only go down after its dependents."""
 
 
-_REFUSED_SEC: Final = TIMEOUT_SEC + TURN_SEC
+_REFUSED_SEC: Final = TIMEOUT_SEC + SLACK_SEC
 _EXPECTED: Final = {
     PROVIDER: {
         (LATE, WAITING): Expected(
@@ -205,10 +205,10 @@ _EXPECTED: Final = {
         (RUNNING, RETURNING): Expected(
             runs=(DB, AID), rule="a provider does not depend on what needs it"),
         (STOPPING,): Expected(
-            runs=(AID,), within_sec=LOSS_SEC + TURN_SEC,
+            runs=(AID,), within_sec=LOSS_SEC + SLACK_SEC,
             rule="a lost node is waited for until it certainly runs nothing (safety.md 5.4)"),
         (RESTARTING,): Expected(
-            runs=(DB, AID), within_sec=LOSS_SEC + TURN_SEC,
+            runs=(DB, AID), within_sec=LOSS_SEC + SLACK_SEC,
             rule="a lost node is waited for until it certainly runs nothing (safety.md 5.4)"),
     },
 }  # fmt: skip

@@ -63,7 +63,7 @@ class Outcome:
     """What ran once db had been started again."""
     left: tuple[str, ...]
     """Jobs and waiters that are there although nothing is to be done."""
-    struck: float
+    injected_at: float
     """When the fault came, on the clock of the steps."""
     steps: tuple[Step, ...]
 
@@ -80,7 +80,7 @@ def complaints(phase: Phase, fault: Fault, outcome: Outcome) -> list[str]:
         found.append(f"{_units(outcome.restarted)} did not run all the time")
     if phase is RUNNING and BOUND not in wanted.runs:
         ends = [step.when for step in outcome.steps if step.role == BOUND and step.state != UP]
-        if not ends or min(ends) > outcome.struck + LOSS_SEC:
+        if not ends or min(ends) > outcome.injected_at + LOSS_SEC:
             found.append(f"{BOUND} ran on for more than {LOSS_SEC:g} s without {DB}")
     stopped = (DB,) if phase is STOPPING else ()
     if outcome.stopped != stopped:
@@ -92,7 +92,7 @@ def complaints(phase: Phase, fault: Fault, outcome: Outcome) -> list[str]:
 
 
 def _complaint(phase: Phase, fault: Fault, wanted: Expected, answer: Answer) -> str:
-    if answer.node == fault.darkens:
+    if answer.node == fault.powers_off:
         return ""
     limit = phase.takes_sec + wanted.within_sec
     if answer.status is None or answer.took_sec > limit:

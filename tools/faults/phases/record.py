@@ -28,14 +28,14 @@ class Cell:
     @property
     def slowest_sec(self) -> float | None:
         """How long the last answer took; None: nobody was answered."""
-        times = [one.took_sec for one in self.outcome.answers if one.node != self.fault.darkens]
+        times = [one.took_sec for one in self.outcome.answers if one.node != self.fault.powers_off]
         return max(times, default=None)
 
     def line(self) -> str:
         """Return the cell as a line of JSON."""
         answers = [[one.node, one.status, one.took_sec] for one in self.outcome.answers]
-        struck, steps = self.outcome.struck, sorted(self.outcome.steps)
-        told = [[round(step.when - struck, 3), step.role, step.state] for step in steps]
+        injected_at, steps = self.outcome.injected_at, sorted(self.outcome.steps)
+        told = [[round(step.when - injected_at, 3), step.role, step.state] for step in steps]
         return json.dumps({
             "fault": self.fault.name, "phase": self.phase.name, "answers": answers,
             "meanwhile": self.outcome.meanwhile, "steps": told, "wrong": self.wrong,

@@ -49,13 +49,13 @@ class _MissedError(SynodError):
     """The commands took too long to be under way at the same time."""
 
 
-class Stage:
+class Runner:
     """A cluster to which things happen."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
         self._pool = ThreadPoolExecutor(4 * len(PHASES))
-        self._struck = 0.0
+        self._injected_at = 0.0
         self._losses: list[tuple[cells.Phase, Step]] = []
 
     def install(self) -> None:
@@ -79,14 +79,14 @@ class Stage:
         script = 'cd /etc/systemd/system && rm "$@" && systemctl daemon-reload'
         list(self._pool.map(lambda node: self._run(node, "sh", "-c", script, "sh", *UNITS), NODES))
 
-    def play(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
+    def run(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
         """Let a fault happen, repair it, and return what came of every phase.
 
         When a node stands still its lease runs out, as it should: then all is done again.
         """
         for _ in range(_TRIES):
             try:
-                outcomes = self._play(fault)
+                outcomes = self._run_once(fault)
                 stood = max(stall_sec(outcome.steps) for outcome in outcomes.values())
                 if stood < _STALL_SEC:
                     return outcomes
@@ -96,19 +96,19 @@ class Stage:
             print(f"{fault.text}: again, since {trouble}", flush=True)
         raise SynodError("this machine is too busy: its nodes stand still again and again")
 
-    def _play(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
+    def _run_once(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
         self._prepare(fault.leader)
-        since, lives = time.time(), [self._lives()]
-        typed = self._take_places()
-        self._strike(fault)
-        typed[LATE] = self._type(LATE, dark=fault.darkens)
+        since, seen_at = time.time(), [self._invocations()]
+        typed = self._issue_commands()
+        self._inject(fault)
+        typed[LATE] = self._type(LATE, dark=fault.powers_off)
         answers = {phase: tuple(one.result() for one in typed[phase]) for phase in PHASES}
-        time.sleep(max(0.0, self._struck + cells.LOSS_SEC - time.time()))
+        time.sleep(max(0.0, self._injected_at + cells.LOSS_SEC - time.time()))
         meanwhile = self._running({phase: cells.expected(phase, fault).runs for phase in PHASES})
-        lives.append(self._lives())
+        seen_at.append(self._invocations())
         self._repair()
         after = self._running({phase: phase.after for phase in PHASES})
-        lives.append(self._lives())
+        seen_at.append(self._invocations())
         left, stopped, steps = self._left(), self._stopped(), self._steps(since)
         self._run(OTHER, "systemctl", "start", STOPPING.unit(DB))
         revived = self._running(dict.fromkeys(PHASES, ALL))
@@ -117,21 +117,21 @@ class Stage:
                 answers=answers[phase],
                 meanwhile=meanwhile[phase],
                 after=after[phase],
-                restarted=tuple(role for role in ALL if _has_changed(phase.unit(role), lives)),
+                restarted=tuple(role for role in ALL if _has_changed(phase.unit(role), seen_at)),
                 stopped=tuple(role for role in ALL if phase.unit(role) in stopped),
                 revived=revived[phase],
                 left=tuple(text for text in left if f"{phase.name}-" in text),
-                struck=self._struck,
+                injected_at=self._injected_at,
                 steps=tuple(steps[phase]),
             )
             for phase in PHASES
         }
 
-    def testimony(self, node: str) -> str:
+    def journal_text(self, node: str) -> str:
         """Return all that a node's journal has since the commands of the last fault were typed."""
         place = journal.directory(self._lab.state, node)
         argv = ("journalctl", f"--directory={place}", "--output=short-precise", "--no-pager", "--quiet",
-                f"--since=@{int(self._struck) - cells.START_SEC}")  # fmt: skip
+                f"--since=@{int(self._injected_at) - cells.START_SEC}")  # fmt: skip
         return process.run(argv, timeout=_COMMAND_SEC, what=f"read the journal of {node}")
 
     # Before
@@ -154,7 +154,7 @@ class Stage:
         if self._running(wanted) != wanted:
             raise SynodError("the units are not where the phases begin")
 
-    def _take_places(self) -> Typed:
+    def _issue_commands(self) -> Typed:
         """Type all commands but the late ones; return when each phase has come to its moment."""
         typed = {RETURNING: self._type(RETURNING)}
         self._wait(lambda: self._is_at_its_moment(RETURNING), "the restarted provider starts again")
@@ -182,19 +182,21 @@ class Stage:
                 status = command.wait(timeout=_ANSWER_SEC)
             except subprocess.TimeoutExpired:
                 command.kill()
-        return Answer(node=node, status=status, took_sec=round(time.time() - max(begun, self._struck), 3))
+        return Answer(
+            node=node, status=status, took_sec=round(time.time() - max(begun, self._injected_at), 3)
+        )
 
     # The fault
 
-    def _strike(self, fault: cells.Fault) -> None:
+    def _inject(self, fault: cells.Fault) -> None:
         self._losses.clear()
-        self._struck = time.time()
+        self._injected_at = time.time()
         list(self._pool.map(self._kill_agent, fault.kills))
-        if fault.darkens:
-            self._lab.kill(fault.darkens)
+        if fault.powers_off:
+            self._lab.kill(fault.powers_off)
             now = time.time()
             self._losses += [(phase, Step(when=now, role=role, state=DOWN)) for phase, role in UNITS.values()
-                             if HOMES[role] == fault.darkens]  # fmt: skip
+                             if HOMES[role] == fault.powers_off]  # fmt: skip
         for source, target in fault.cuts:
             self._lab.cut(source, target, one_way=True)
 
@@ -213,7 +215,7 @@ class Stage:
         """Return what runs, once that is what is wanted and lasts, or never will be."""
         deadline, since = time.monotonic() + _CHANGE_SEC, None
         while True:
-            states = {unit: state for unit, (state, _) in self._lives().items()}
+            states = {unit: state for unit, (state, _) in self._invocations().items()}
             found = {phase: tuple(role for role in ALL if states.get(phase.unit(role)) == "active")
                      for phase in PHASES}  # fmt: skip
             now, is_good = time.monotonic(), all(set(found[phase]) == set(wanted[phase]) for phase in PHASES)
@@ -222,7 +224,7 @@ class Stage:
                 return found
             time.sleep(_POLL_SEC)
 
-    def _lives(self) -> dict[str, tuple[str, str]]:
+    def _invocations(self) -> dict[str, tuple[str, str]]:
         """Return state and invocation of every unit whose node is on."""
         found: dict[str, tuple[str, str]] = {}
         for node in dict.fromkeys(HOMES.values()):
@@ -304,7 +306,7 @@ class Stage:
             raise TimedOutError(f"not within {timeout:g} s: {what}")
 
 
-def _has_changed(unit: str, lives: list[dict[str, tuple[str, str]]]) -> bool:
+def _has_changed(unit: str, seen_at: list[dict[str, tuple[str, str]]]) -> bool:
     """Whether a unit ran at each look, and not all the time."""
-    seen = [life.get(unit, ("", "")) for life in lives]
+    seen = [life.get(unit, ("", "")) for life in seen_at]
     return all(state == "active" for state, _ in seen) and len(set(seen)) > 1

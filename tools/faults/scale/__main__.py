@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from conformance.runner import form
-from faults.scale.events import play, programme
-from faults.scale.testbed import LIMIT_SEC, NODES, Stage
+from faults.scale.events import events, run_event
+from faults.scale.testbed import LIMIT_SEC, NODES, Testbed
 from harness.load import busy
 from harness.witness import journal
 from synod.base.errors import SynodError
@@ -46,7 +46,7 @@ def main() -> int:
                 lab.exec(node, ("systemctl", "restart", "synod.service"))
             form(lab)
             with busy(options.load):
-                figures = {"load": options.load} | _play_all(Stage(lab, options.units, options.load))
+                figures = {"load": options.load} | _run_all(Testbed(lab, options.units, options.load))
             _keep_journals(lab, options.output)
     except SynodError as error:
         print(f"faults-crowd: {error}", file=sys.stderr)
@@ -55,11 +55,11 @@ def main() -> int:
     return 1 if figures["wrong"] else 0
 
 
-def _play_all(stage: Stage) -> dict[str, float]:
-    figures: dict[str, float] = {"units": len(stage.units)}
+def _run_all(testbed: Testbed) -> dict[str, float]:
+    figures: dict[str, float] = {"units": len(testbed.units)}
     print(f"{'event':<14} seconds until all is as it should be, and every node starts units", flush=True)
-    for event in programme(stage):
-        seconds, wrong = play(stage, event)
+    for event in events(testbed):
+        seconds, wrong = run_event(testbed, event)
         print(f"{event.name:<14} {seconds:7.1f}  {'; '.join(wrong) or 'ok'}", flush=True)
         figures |= {"wrong": len(wrong), f"{event.name.replace('-', '_')}_s": round(seconds, 1)}
         if wrong:

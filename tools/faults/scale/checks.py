@@ -4,11 +4,13 @@
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-Census = Mapping[tuple[str, str], str]
+Invocations = Mapping[tuple[str, str], str]
 """The invocation ID of everything that runs, by node and unit."""
 
 
-def complaints(before: Census, after: Census, wanted: Collection[str], emptied: str = "") -> list[str]:
+def complaints(
+    before: Invocations, after: Invocations, wanted: Collection[str], emptied: str = ""
+) -> list[str]:
     """Say what is wrong: what is ``wanted`` is to run once, and untouched unless its node is emptied."""
     copies = Counter(unit for _, unit in after)
     kept = [(node, unit) for node, unit in before if node != emptied and unit in wanted]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from faults.scale.checks import complaints
-from faults.scale.testbed import GROUP, NODES, Stage
+from faults.scale.testbed import GROUP, NODES, Testbed
 from synod.base.errors import SynodError
 from synod.lab.process import wait_until
 
@@ -21,7 +21,7 @@ class Event:
     """Something that is done, and what is to run after it."""
 
     name: str
-    deed: Callable[[], None]
+    action: Callable[[], None]
     wanted: Collection[str]
     emptied: str = ""
     """A node whose units are to go elsewhere."""
@@ -31,47 +31,47 @@ class Event:
     """Units that go down with what they need, and come back with it."""
 
 
-def programme(stage: Stage) -> Iterator[Event]:
+def events(testbed: Testbed) -> Iterator[Event]:
     """Yield each event when it is its turn: who leads is known only then."""
-    units = frozenset(stage.units)
+    units = frozenset(testbed.units)
 
     def typed(name: str, nodes: Sequence[str], line: str) -> Event:
-        return Event(name, lambda: stage.run(nodes, line), units)
+        return Event(name, lambda: testbed.run(nodes, line), units)
 
-    yield Event("install", stage.install, ())
-    yield Event("start", lambda: stage.say("start", stage.heads), units)
-    yield typed("daemon-reload", [stage.leader], "systemctl daemon-reload")
-    yield typed("daemon-reexec", [stage.leader], "systemctl daemon-reexec")
-    yield typed("restart-agent", [stage.leader], "systemctl restart synod.service")
-    yield typed("kill-follower", [min(set(NODES) - {stage.leader})], KILL)
-    yield typed("kill-leader", [stage.leader], KILL)
-    lost = stage.leader
-    yield Event("power-loss", lambda: stage.lab.kill(lost), units, lost, is_off=True)
-    yield Event("boot", lambda: stage.lab.boot(lost), units)
+    yield Event("install", testbed.install, ())
+    yield Event("start", lambda: testbed.say("start", testbed.heads), units)
+    yield typed("daemon-reload", [testbed.leader], "systemctl daemon-reload")
+    yield typed("daemon-reexec", [testbed.leader], "systemctl daemon-reexec")
+    yield typed("restart-agent", [testbed.leader], "systemctl restart synod.service")
+    yield typed("kill-follower", [min(set(NODES) - {testbed.leader})], KILL)
+    yield typed("kill-leader", [testbed.leader], KILL)
+    lost = testbed.leader
+    yield Event("power-loss", lambda: testbed.lab.kill(lost), units, lost, is_off=True)
+    yield Event("boot", lambda: testbed.lab.boot(lost), units)
     full = min(set(NODES) - {lost})
-    yield replace(typed("drain", [full], f"synodctl drain {full}"), emptied=full, restarted=stage.heads)
+    yield replace(typed("drain", [full], f"synodctl drain {full}"), emptied=full, restarted=testbed.heads)
     yield typed("undrain", [full], f"synodctl undrain {full}")
     # One group is to run on: it would not if leases lapsed in the rush.
-    yield Event("stop", lambda: stage.say("stop", stage.units[GROUP:]), stage.units[:GROUP])
+    yield Event("stop", lambda: testbed.say("stop", testbed.units[GROUP:]), testbed.units[:GROUP])
 
 
-def play(stage: Stage, event: Event) -> tuple[float, list[str]]:
+def run_event(testbed: Testbed, event: Event) -> tuple[float, list[str]]:
     """Return the seconds until all ran as it should and every node served, and what was wrong."""
     nodes = [node for node in NODES if not event.is_off or node != event.emptied]
-    before = {copy: run for copy, run in stage.census().items() if copy[1] not in event.restarted}
+    before = {copy: run for copy, run in testbed.invocations().items() if copy[1] not in event.restarted}
     begin, wrong = time.monotonic(), []
 
     def is_over() -> bool:
-        is_whole = all(map(stage.lab.is_on, nodes))
-        return not is_whole or not complaints({}, stage.census(), event.wanted, event.emptied)
+        is_whole = all(map(testbed.lab.is_on, nodes))
+        return not is_whole or not complaints({}, testbed.invocations(), event.wanted, event.emptied)
 
     try:
-        event.deed()
-        wait_until(is_over, timeout=stage.timeout_sec, poll=0.5)
-        stage.probe([node for node in nodes if node != event.emptied])
+        event.action()
+        wait_until(is_over, timeout=testbed.timeout_sec, poll=0.5)
+        testbed.probe([node for node in nodes if node != event.emptied])
     except (SynodError, OSError) as error:
         wrong.append(str(error))
     seconds = time.monotonic() - begin
     time.sleep(REST_SEC)
-    wrong += [f"{node} was reset" for node in nodes if not stage.lab.is_on(node)]
-    return seconds, wrong + complaints(before, stage.census(), event.wanted, event.emptied)
+    wrong += [f"{node} was reset" for node in nodes if not testbed.lab.is_on(node)]
+    return seconds, wrong + complaints(before, testbed.invocations(), event.wanted, event.emptied)

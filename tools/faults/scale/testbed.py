@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
-from faults.scale.checks import Census
+from faults.scale.checks import Invocations
 from harness import agent
 from synod.lab.cluster import Lab
 
@@ -19,7 +19,7 @@ LIMIT_SEC: Final = 120.0
 _UNIT: Final = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n[X-Synod]\n"
 
 
-class Stage:
+class Testbed:
     """The nodes of a lab that are a cluster."""
 
     def __init__(self, lab: Lab, count: int, load: int = 0) -> None:
@@ -62,7 +62,7 @@ class Stage:
         """Who leads, by the word of a node that is on."""
         return str(agent.ask(self.lab, next(filter(self.lab.is_on, NODES)), "status")["leader"])
 
-    def census(self) -> Census:
+    def invocations(self) -> Invocations:
         """Say what runs, by the links that PID 1 keeps for the journal: to ask it would keep it busy."""
         found = {}
         for node in filter(self.lab.is_on, NODES):

@@ -2,7 +2,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from demo.record import Mark, Moment, Step, Turn
+from demo.record import Change, Mark, Moment, Step
 from demo.timeline import lanes
 from demo.timeline.lanes import Box, Segment
 
@@ -11,8 +11,8 @@ def moment(usec: int, step: Step, node: str = "node1", unit: str = "db.service")
     return Moment(usec=usec, node=node, unit=unit, step=step)
 
 
-def mark(usec: int, turn: Turn, node: str = "node1") -> Mark:
-    return Mark(usec=usec, node=node, turn=turn)
+def mark(usec: int, change: Change, node: str = "node1") -> Mark:
+    return Mark(usec=usec, node=node, change=change)
 
 
 def states(found: list[Segment]) -> list[tuple[Step, int, int]]:
@@ -61,17 +61,25 @@ def test_clip_cuts_at_the_window_and_drops_what_lies_outside() -> None:
 
 def test_a_loss_of_power_ends_what_runs_on_the_node_and_nothing_else() -> None:
     moments = [moment(10, Step.STARTED), moment(20, Step.STARTED, node="node2"), moment(70, Step.STARTED)]
-    found = lanes.segments(moments, end=100, marks=[mark(50, Turn.POWER_LOST), mark(55, Turn.LOST, "node2")])
+    found = lanes.segments(
+        moments, end=100, marks=[mark(50, Change.POWER_LOST), mark(55, Change.LOST, "node2")]
+    )
 
     assert [(segment.node, segment.begin, segment.end) for segment in found] == [
         ("node1", 10, 50), ("node2", 20, 100), ("node1", 70, 100)]
 
 
-def test_a_node_is_dark_until_its_power_is_back() -> None:
-    marks = [mark(90, Turn.OFF), mark(10, Turn.POWER_LOST), mark(20, Turn.FENCED), mark(60, Turn.POWER_BACK),
-             mark(30, Turn.POWER_LOST, "node2"), mark(95, Turn.POWER_BACK, "node3")]
+def test_a_node_is_off_until_its_power_is_back() -> None:
+    marks = [
+        mark(90, Change.OFF),
+        mark(10, Change.POWER_LOST),
+        mark(20, Change.FENCED),
+        mark(60, Change.POWER_BACK),
+        mark(30, Change.POWER_LOST, "node2"),
+        mark(95, Change.POWER_BACK, "node3"),
+    ]
 
-    assert [(span.node, span.begin, span.end) for span in lanes.darkness(marks, end=100)] == [
+    assert [(span.node, span.begin, span.end) for span in lanes.outages(marks, end=100)] == [
         ("node1", 10, 60), ("node2", 30, 100), ("node1", 90, 100)]
 
 

@@ -5,9 +5,9 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from faults.log.histories import Pen, Sum, collect, dump, faults
+from faults.log.histories import HistoryWriter, Sum, collect, dump, faults
 from faults.log.kinds import KINDS
-from faults.log.record import Run, result, stillness, table
+from faults.log.record import Run, longest_gap, result, table
 from faults.log.recorder import drawn
 from synod.sim.core.history import Operation
 
@@ -18,13 +18,13 @@ READ = Operation(client="b", key="x", call=("read",), begun=3, ended=4, answer=1
 
 
 def test_a_history_outlives_its_writer(tmp_path: Path) -> None:
-    pen = Pen(tmp_path / "pen")
-    answered = pen.begin("a", "x", ("write", 1))
-    failed = pen.begin("b", "x", ("write", 2))
-    unknown = pen.begin("c", "x", ("read",))
-    pen.end(answered, None)
-    pen.fail(failed)
-    lines = (tmp_path / "pen").read_text().splitlines(keepends=True)
+    history = HistoryWriter(tmp_path / "history")
+    answered = history.begin("a", "x", ("write", 1))
+    failed = history.begin("b", "x", ("write", 2))
+    unknown = history.begin("c", "x", ("read",))
+    history.end(answered, None)
+    history.fail(failed)
+    lines = (tmp_path / "history").read_text().splitlines(keepends=True)
     found = collect([*lines, '{"client": "c", "torn'])
     assert [one.client for one in found] == ["a", "c"]
     assert found[0].ended is not None
@@ -48,10 +48,10 @@ def test_what_is_kept_of_a_bad_run_can_be_read_again() -> None:
     assert json.loads(last) == {"node": "node1", "digest": "1", "answers": {}}
 
 
-def test_stillness_is_from_one_answer_to_the_next() -> None:
+def test_longest_gap_is_from_one_answer_to_the_next() -> None:
     later = replace(READ, ended=1_500_004)
-    assert stillness([later, WRITTEN, READ], 100) == 1.5
-    assert stillness([WRITTEN], 100) is None
+    assert longest_gap([later, WRITTEN, READ], 100) == 1.5
+    assert longest_gap([WRITTEN], 100) is None
 
 
 def test_every_kind_comes_once_before_one_comes_again() -> None:

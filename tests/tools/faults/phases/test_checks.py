@@ -20,9 +20,9 @@ from faults.phases.cells import (
     PHASES,
     PROVIDER,
     RUNNING,
+    SLACK_SEC,
     START_SEC,
     STOPPING,
-    TURN_SEC,
     WAITING,
     WEB,
     expected,
@@ -32,14 +32,14 @@ from faults.phases.checks import DOWN, STARTING, UP, Answer, Outcome, Step, comp
 from tests.paths import TESTS
 
 BY_NAME = {fault.name: fault for fault in FAULTS}
-LIMIT = START_SEC + TURN_SEC
+LIMIT = START_SEC + SLACK_SEC
 KILL, POWER, CUT = (BY_NAME[name] for name in ("kill-provider", "power-provider", "cut-both"))
 GOOD = Outcome(
     answers=(
         Answer(node=DEPENDENT, status=0, took_sec=4.0),
         Answer(node=OTHER, status=0, took_sec=4.5),
     ),
-    meanwhile=ALL, after=ALL, restarted=(), stopped=(), revived=ALL, left=(), struck=0.0, steps=(),
+    meanwhile=ALL, after=ALL, restarted=(), stopped=(), revived=ALL, left=(), injected_at=0.0, steps=(),
 )  # fmt: skip
 
 
@@ -54,13 +54,13 @@ def test_who_is_lost() -> None:
     assert {name for name, node in lost.items() if node == PROVIDER} == {
         "power-provider", "alone-provider", "power-provider-leads",
     }  # fmt: skip
-    assert lost["alone-dependant"] == lost["power-dependant"] == DEPENDENT
+    assert lost["alone-dependent"] == lost["power-dependent"] == DEPENDENT
     assert lost["cut-both"] == lost["cut-there"] == lost["kill-all"] == ""
 
 
 def test_what_runs_while_a_node_is_lost() -> None:
     assert expected(RUNNING, POWER).runs == (WEB,)
-    assert expected(RUNNING, BY_NAME["alone-dependant"]).runs == (DB, AID)
+    assert expected(RUNNING, BY_NAME["alone-dependent"]).runs == (DB, AID)
     assert expected(RUNNING, CUT).runs == ALL
     assert all(expected(phase, fault).rule for phase in PHASES for fault in FAULTS)
 
@@ -125,7 +125,7 @@ def test_a_bound_unit_does_not_outlive_its_provider() -> None:
     for steps in ((), late):
         (found,) = complaints(RUNNING, POWER, replace(lost, steps=tuple(steps)))
         assert found == "bound ran on for more than 8 s without db"
-    assert complaints(RUNNING, POWER, replace(lost, struck=0.2, steps=tuple(late))) == []
+    assert complaints(RUNNING, POWER, replace(lost, injected_at=0.2, steps=tuple(late))) == []
 
 
 @pytest.mark.parametrize(

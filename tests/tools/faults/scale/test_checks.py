@@ -3,7 +3,7 @@
 
 import pytest
 
-from faults.scale.checks import Census, complaints
+from faults.scale.checks import Invocations, complaints
 
 DB = {("a", "db"): "1"}
 WEB = {("b", "web"): "2"}
@@ -21,7 +21,7 @@ WEB = {("b", "web"): "2"}
         (DB | {("a", "web"): "3"}, "", ["were disturbed"]),
     ],
 )
-def test_what_is_wrong_is_named(after: Census, emptied: str, expected: list[str]) -> None:
+def test_what_is_wrong_is_named(after: Invocations, emptied: str, expected: list[str]) -> None:
     found = complaints(DB | WEB, after, ("db", "web"), emptied)
     assert found == [f"1 units {text}, such as web" for text in expected]
 
