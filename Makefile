@@ -88,17 +88,17 @@ bench-generator: setup ## the generator's time over the number of unit files
 bench-compaction: setup ## what an entry, memory, files and a start cost after 1,000,000 entries (some minutes)
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m bench.compaction
 
-bench-planner: host ## what a plan costs, against Pacemaker's crm_simulate on the same clusters (some minutes)
+bench-planner: charts ## what a plan costs, against Pacemaker's crm_simulate on the same clusters (some minutes)
 	@tools/host-setup pacemaker-cli-utils
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
 
-bench-failover: host deb ## time until what a lost node ran is up elsewhere, against Pacemaker (6 minutes)
+bench-failover: charts deb ## time until what a lost node ran is up elsewhere, against Pacemaker (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --output $(BUILD)/bench
 
-bench-log: host ## the ordered log against etcd: throughput, latency, and the gap when the leader dies (2 minutes)
+bench-log: charts ## the ordered log against etcd: throughput, latency, and the gap when the leader dies (2 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
 
-bench-ordering: host deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (3 minutes)
+bench-ordering: charts deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.ordering --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/bench \
 		$(if $(ROUNDS),--rounds $(ROUNDS))
 
@@ -129,11 +129,16 @@ PHASE_FAULTS :=
 faults-phases: host deb ## every fault in every phase of a dependency, on real nodes (9 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m faults.phases --faults "$(PHASE_FAULTS)" --deb $(BUILD)/synod_*_all.deb --output $(BUILD)/faults-phases
 
-setup: host $(VENV)/.ready ## host packages and the virtual environment of the tests
+setup: charts $(VENV)/.ready ## host packages and the virtual environment of the tests
 
 .PHONY: host
 host:
 	@tools/host-setup $(filter-out $(if $(IS_ROOT),,$(NODE_PACKAGES)),$(HOST_PACKAGES))
+
+# Large, and only benchmarks and their tests draw charts.
+.PHONY: charts
+charts: host
+	@tools/host-setup python3-matplotlib
 
 $(VENV)/.ready: tools/requirements.txt | host
 	$(PYTHON) -m venv --system-site-packages $(VENV)

@@ -10,7 +10,6 @@ None of it may grow with the age of the log; some MiB of memory are what the you
 """
 
 import argparse
-import json
 import os
 import shutil
 import statistics
@@ -24,6 +23,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from types import SimpleNamespace
 
+from harness.results import last_line, table
 from synod.base.ids import NodeName, UnitName
 from synod.engine.cluster.log_adapter import GROWTH_BYTES_MIN, Compaction
 from synod.log.protocol.effects import Committed, Effect, Install, Persist
@@ -231,19 +231,19 @@ def main() -> None:
     parser.add_argument("--entries", type=int, default=POINTS[-1],
                         help=f"stop at this many (default: {POINTS[-1]})")
     points = [point for point in POINTS if point <= parser.parse_args().entries]
-    print(" ".join(f"{title:>12}" for title, _ in COLUMNS.values()))
     rows = []
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir="/var/tmp") as directory:  # on a disk
         for row in measure(Path(directory), points):
             rows.append(row)
-            cells = [f"{row[name]:>12.{digits}f}" for name, (_, digits) in COLUMNS.items()]
-            print(" ".join(cells), flush=True)
+            print(f"{row['entries']:.0f} entries", flush=True)
+    columns = [f"{title}:.{digits}f" for title, digits in COLUMNS.values()]
+    print(*table(columns, ([row[name] for name in COLUMNS] for row in rows)), sep="\n")
     first, last = rows[0], rows[-1]
     grown = {name: last[name] / first[name] for name in ("resident_mib", "files_kib", "start_ms")}
     ratios = {name: round(ratio, 3) for name, ratio in {"cpu": last["cpu_of_young"], **grown}.items()}
     figures = {f"{name}_{row['entries']}": round(value, 2)
                for row in rows for name, value in row.items() if name != "entries"}
-    print(json.dumps({"bench": "compaction", "ratios": ratios, "figures": figures}))
+    print(last_line("compaction", figures, ratios))
 
 
 if __name__ == "__main__":

@@ -9,13 +9,14 @@ does.
 """
 
 import argparse
-import json
 import os
 import statistics
 import subprocess
 import tempfile
 import time
 from pathlib import Path
+
+from harness.results import last_line, table
 
 GENERATOR = Path(__file__).resolve().parents[2] / "generators/synod-generator"
 PYTHON = ("/usr/bin/python3", "-ISE")
@@ -93,13 +94,11 @@ def main() -> None:
             build(Path(base) / str(size), size)
         times = measure(Path(base), Path(output), runs)
     medians = {name: statistics.median(values) for name, values in times.items()}
-    print(f"{'unit files':>12} {'median ms':>10} {'min ms':>8} {'x python':>9}")
-    for name, values in times.items():
-        ratio = medians[name] / medians["python"]
-        print(f"{name:>12} {medians[name]:>10.1f} {min(values):>8.1f} {ratio:>9.2f}")
+    rows = [(name, median, min(times[name]), median / medians["python"]) for name, median in medians.items()]
+    print(*table(("unit files:s", "median ms:.1f", "min ms:.1f", "x python:.2f"), rows), sep="\n")
     ratios = {f"files_{size}": round(medians[str(size)] / medians["python"], 3) for size in SIZES}
     figures = {f"{name}_ms": round(value, 2) for name, value in medians.items()}
-    print(json.dumps({"bench": "generator", "ratios": ratios, "figures": figures}))
+    print(last_line("generator", figures, ratios))
 
 
 if __name__ == "__main__":

@@ -8,7 +8,6 @@ the one node is played, and becomes what tests/scenarios/test_conformance.py hol
 
 import argparse
 import itertools
-import json
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -18,36 +17,37 @@ from conformance import outcome
 from conformance.matrix import Cell, cells
 from conformance.outcome import Outcome
 from conformance.reasons import intended
-from conformance.runner import form, run_across, run_alone
-from synod.base.errors import SynodError
-from synod.lab.cluster import Lab
+from conformance.runner import run_across, run_alone
+from harness import command
+from harness.cluster import boot, join_all
+from harness.results import last_line
+from synod.base.errors import UsageError
 
 BATCH: Final = 24
-"""Cells that are played at the same time: more of them would starve two processors, and leases run out."""
+"""Cells that run at the same time: more of them would starve two processors, and leases run out."""
 RECORD: Final = Path("tests/golden/conformance")
 
 
 def batches(todo: Sequence[Cell]) -> Iterator[tuple[Cell, ...]]:
-    """Yield what is played together."""
+    """Yield what is run together."""
     left = iter(todo)
     while batch := tuple(itertools.islice(left, BATCH)):
         yield batch
 
 
 def alone(release: str, todo: Sequence[Cell]) -> dict[Cell, Outcome]:
-    """Play cells on one node."""
-    with Lab("conformance") as lab:
-        lab.up(nodes=1, release=release)
-        results = (run_alone(lab, batch, "node1") for batch in batches(todo))
+    """Run cells on one node."""
+    with boot("conformance", 1, release=release) as cluster:
+        results = (run_alone(cluster, batch, "node1") for batch in batches(todo))
         return {cell: found for outcomes in results for cell, found in outcomes.items()}
 
 
 def across(release: str, deb: Path, todo: Sequence[Cell]) -> dict[Cell, Outcome]:
-    """Play cells on a cluster."""
-    with Lab("conformance") as lab:
-        lab.up(nodes=3, release=release, deb=deb)
-        form(lab)
-        results = (run_across(lab, batch) for batch in batches(todo))
+    """Run cells on a cluster."""
+    with boot("conformance", release=release, deb=deb) as cluster:
+        cluster.wait_sec = 120.0
+        join_all(cluster)
+        results = (run_across(cluster, batch) for batch in batches(todo))
         return {cell: found for outcomes in results for cell, found in outcomes.items()}
 
 
@@ -66,35 +66,30 @@ def compare(one: dict[Cell, Outcome], other: dict[Cell, Outcome], known: dict[st
         print(f"{cell.title}: {text} ({intended(cell) or 'NO REASON'})")
     unexplained = sum(not intended(cell) for cell in differing)
     figures = {"cells": len(other), "equal": len(other) - len(differing), "unexplained": unexplained}
-    print(json.dumps({"bench": "conformance", "figures": figures}))
+    print(last_line("conformance", figures))
     return unexplained
 
 
 def main() -> int:
-    """Play what the command line asks for."""
-    parser = argparse.ArgumentParser(prog="make conformance", description="the matrix on real nodes")
-    parser.add_argument("--release", default="trixie")
-    parser.add_argument("--deb", type=Path)
-    parser.add_argument("--output", type=Path, default=Path("build/conformance"))
+    """Run what the command line asks for."""
+    parser = command.make_parser("conformance", "The matrix on real nodes.", "conformance", release="trixie")
     parser.add_argument("--kinds", default="notify,oneshot,target")
     parser.add_argument("--only", default="", metavar="TEXT", help="cells with this in their title")
     parser.add_argument("--record", action="store_true")
-    options = parser.parse_args()
+    return command.run(parser, _run)
+
+
+def _run(options: argparse.Namespace) -> int:
     todo = tuple(cell for cell in cells(tuple(options.kinds.split(","))) if options.only in cell.title)
     if not todo:
-        parser.error(f"no cell has '{options.only}' in its title")
-    options.output.mkdir(parents=True, exist_ok=True)
-    try:
-        one = alone(options.release, todo)
-        if options.record:
-            outcome.write(RECORD / f"{options.release}.jsonl", one)
-            return 0
-        outcome.write(options.output / "alone.jsonl", one)
-        other = across(options.release, options.deb, todo)
-        outcome.write(options.output / "across.jsonl", other)
-    except SynodError as error:
-        print(f"conformance: {error}", file=sys.stderr)
-        return error.exit_status
+        raise UsageError(f"no cell has '{options.only}' in its title")
+    one = alone(options.release, todo)
+    if options.record:
+        outcome.write(RECORD / f"{options.release}.jsonl", one)
+        return 0
+    outcome.write(options.output / "alone.jsonl", one)
+    other = across(options.release, options.deb, todo)
+    outcome.write(options.output / "across.jsonl", other)
     record = RECORD / f"{options.release}.jsonl"
     return 1 if compare(one, other, outcome.read(record) if record.exists() else {}) else 0
 

@@ -60,13 +60,6 @@ def cancel(units):
         return start.wait()
 
 
-def write(files):
-    """Write unit files, and let systemd read them."""
-    for name, text in files.items():
-        Path("/etc/systemd/system", name).write_text(text, encoding="ascii")
-    return systemctl("daemon-reload").returncode
-
-
 def clear(names):
     """Stop units and remove their files."""
     systemctl("stop", *names)
@@ -104,7 +97,7 @@ def journal(since):
     return told
 
 
-TASKS = {"apply": apply, "write": write, "clear": clear, "states": states, "journal": journal}
+TASKS = {"apply": apply, "clear": clear, "states": states, "journal": journal}
 
 
 def main():

@@ -1,21 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Plays cells on real nodes, all of them at once: on one node by itself, and on the three of a cluster."""
+"""Runs a batch of cells on real nodes in parallel: on one node by itself, or on a cluster of three."""
 
 import json
 import time
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
 from conformance.matrix import EVENTS, ROLES, Cell
 from conformance.outcome import Outcome
-from harness.agent import wait_reported
+from harness.cluster import NODES, Cluster, at_once
 from synod.base.errors import TimedOutError
-from synod.lab.cluster import Lab
 
-MEMBERS: Final = ("node1", "node2", "node3")
-"""Where db, web and app run in the cluster."""
 HELPER: Final = (Path(__file__).parent / "node_helper.py").read_text()
 REST_SEC: Final = 2.0
 """How long nothing may change before all is said to have settled."""
@@ -32,8 +28,8 @@ Task = Sequence[Any]
 class World:
     """Where each role runs, and what is done there."""
 
-    def __init__(self, lab: Lab, nodes: Sequence[str]) -> None:
-        self._lab = lab
+    def __init__(self, cluster: Cluster, nodes: Sequence[str]) -> None:
+        self._cluster = cluster
         self.nodes = tuple(dict.fromkeys(nodes))
         self._node_of = dict(zip(ROLES, nodes, strict=True))
         self._begun: dict[Cell, float] = {}
@@ -42,14 +38,11 @@ class World:
     def do(self, tasks: dict[str, list[Task]], timeout: float = 300) -> dict[str, list[Any]]:
         """Let every node do its tasks, and return what came of them."""
 
-        def ask(node: str) -> list[Any]:
-            argv = ("python3", "-c", HELPER)
-            done = self._lab.exec(node, argv, stdin=json.dumps(tasks[node]), timeout=timeout)
-            found: list[Any] = json.loads(done.stdout)
-            return found
+        def ask(node: str) -> Any:
+            stdin = json.dumps(tasks[node])
+            return json.loads(self._cluster.ok(node, "python3", "-c", HELPER, stdin=stdin, timeout=timeout))
 
-        with ThreadPoolExecutor(len(self.nodes)) as pool:
-            return dict(zip(tasks, pool.map(ask, tasks), strict=True))
+        return dict(zip(tasks, at_once(ask, tasks), strict=True))
 
     def install(self, cells: Sequence[Cell], *, is_cluster: bool) -> None:
         """Write all unit files on every node."""
@@ -57,7 +50,7 @@ class World:
             cell.unit(role): cell.text(role, self._node_of[role] if is_cluster else "")
             for cell in cells for role in cell.rule.roles
         }  # fmt: skip
-        self.do({node: [("write", files)] for node in self.nodes})
+        self._cluster.write_units(files, self.nodes)
 
     def clear(self, cells: Sequence[Cell]) -> None:
         """Stop all units, and remove their files from every node."""
@@ -138,29 +131,20 @@ class World:
         )
 
 
-def form(lab: Lab) -> None:
-    """Make a cluster of the members."""
-    first, *others = MEMBERS
-    lab.exec(first, ("synodctl", "init", "--name", "conformance"))
-    for node in others:
-        token = lab.exec(first, ("synodctl", "token")).stdout.strip()
-        lab.exec(node, ("synodctl", "join", first, "--token", token))
-
-
-def run_alone(lab: Lab, cells: Sequence[Cell], node: str) -> dict[Cell, Outcome]:
-    """Play cells on one node that belongs to no cluster."""
-    world = World(lab, [node] * len(ROLES))
+def run_alone(cluster: Cluster, cells: Sequence[Cell], node: str) -> dict[Cell, Outcome]:
+    """Run cells on one node that belongs to no cluster."""
+    world = World(cluster, [node] * len(ROLES))
     world.install(cells, is_cluster=False)
     outcomes = _run(world, cells)
     world.clear(cells)
     return outcomes
 
 
-def run_across(lab: Lab, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
-    """Play cells on the members of a cluster."""
-    world = World(lab, MEMBERS)
+def run_across(cluster: Cluster, cells: Sequence[Cell]) -> dict[Cell, Outcome]:
+    """Run cells on the members of a cluster."""
+    world = World(cluster, NODES)
     world.install(cells, is_cluster=True)
-    wait_reported(lab, MEMBERS, (cell.unit(role) for cell in cells for role in cell.rule.roles))
+    cluster.wait_reported(cell.unit(role) for cell in cells for role in cell.rule.roles)
     outcomes = _run(world, cells)
     world.clear(cells)
     return outcomes

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make demo``: sets the testbed, lets the scenarios happen, draws the picture, leaves nothing behind.
+"""``make demo``: boots three nodes, runs the scenarios, draws their timeline, and removes the nodes.
 
 Exit status 0 when every promise was kept, 1 when one was broken or a step failed, those of synodctl(1) when
 it could not begin. The lab goes down whatever happens, also on SIGTERM and Ctrl-C; what a SIGKILL leaves is
@@ -7,10 +7,10 @@ removed by the next run.
 """
 
 import argparse
-import signal
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -19,11 +19,13 @@ from demo.console import BrokenPromiseError, Console
 from demo.record import Recording
 from demo.scenarios import SCENARIOS
 from demo.session import Session
-from demo.testbed import ADDRESS, DB, NODES, PACKAGES, UNITS, VIP, WEB, Testbed, clock, read_requests
+from demo.testbed import ADDRESS, DB, PACKAGES, UNITS, VIP, WEB, Testbed, read_requests
 from demo.timeline import page
+from harness import command
+from harness.cluster import NODES, boot, clock, require_unused
 from synod.base.errors import SynodError
-from synod.lab import remains, rootfs
-from synod.lab.cluster import Lab
+from synod.lab import rootfs
+from synod.lab.process import require_root
 
 _LAB: Final = "demo"
 _RELEASE: Final = "bookworm"
@@ -35,16 +37,16 @@ _SUBTITLE: Final = (f"db is Debian's own {DB}, on node1; web is a small HTTP ser
 
 def main() -> int:
     """Run the demo."""
-    parser = argparse.ArgumentParser(prog="make demo", description="A cluster keeps its promises, live.")
-    parser.add_argument("--output", type=Path, default=Path("build/demo"), help="where the picture goes")
-    parser.add_argument("--deb", type=Path, default=None, help="package of Synod; else the newest in build/")
-    options = parser.parse_args()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, frame: sys.exit(128 + number))
+    parser = command.make_parser("demo", "A cluster keeps its promises, live.", "demo")
+    parser.add_argument("--deb", type=Path, help="package of Synod (default: the newest in build/)")
+    return command.run(parser, _present)
+
+
+def _present(options: argparse.Namespace) -> int:
     recording = Recording(nodes=NODES, subtitle=_SUBTITLE, labels={DB: "db", VIP: "address", WEB: "web"})
     console = Console(recording, sys.stdout, is_terminal=sys.stdout.isatty())
     try:
-        return _run(recording, console, options.deb or _newest_deb(), options.output)
+        return _run(recording, console, options.deb, options.output)
     except SynodError as error:
         console.failure(str(error))
         return int(error.exit_status)
@@ -54,20 +56,20 @@ def main() -> int:
 
 
 def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int:
-    lab = Lab(_LAB)
-    if _LAB in remains.labs() and _LAB not in remains.orphans():
-        raise SynodError(f"another demo is running; else try: synodctl lab down --name {_LAB}")
-    output.mkdir(parents=True, exist_ok=True)
+    require_root()
+    require_unused(_LAB)
     console.heading("Synod: systemd's dependencies across three nodes")
     console.quote(("The nodes' Debian is built the first time, which takes a minute or two.",))
     begin = time.monotonic()
     rootfs.prepare(_RELEASE, PACKAGES, deb)
     console.step(f"Debian with PostgreSQL and {deb.name} for the nodes", time.monotonic() - begin)
     begin = time.monotonic()
-    with lab, tempfile.TemporaryDirectory(prefix="synod-demo-") as scratch:
-        lab.up(nodes=len(NODES), release=_RELEASE, packages=PACKAGES, deb=deb)
+    with (
+        boot(_LAB, release=_RELEASE, packages=PACKAGES, deb=deb) as cluster,
+        tempfile.TemporaryDirectory(prefix="synod-demo-") as scratch,
+    ):
         console.step(f"{', '.join(NODES)}: three systemd machines have booted", time.monotonic() - begin)
-        testbed = Testbed(lab)
+        testbed = Testbed(cluster)
         session = Session(
             testbed=testbed, console=console, output=Path(scratch, "requests"), monitor=testbed.monitor()
         )
@@ -92,12 +94,12 @@ def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int
 
 def _run_scenarios(session: Session, recording: Recording) -> str:
     """Return what failed, or nothing; on a failure show what the nodes' journals say last."""
-    since = clock()
+    since, clients = clock(), ExitStack()
     try:
         setup.found_cluster(session.testbed, session.console)
         setup.fill_database(session.testbed, session.console)
         setup.annotate(session.testbed, session.console)
-        session.testbed.start_client(session.output)
+        clients.enter_context(session.testbed.start_client(session.output))
         session.begin = clock()
         for title, scenario in SCENARIOS:
             since = clock()
@@ -112,7 +114,7 @@ def _run_scenarios(session: Session, recording: Recording) -> str:
         return f"{kind}: {error}"
     finally:
         session.monitor.stop()
-        session.testbed.stop_client()
+        clients.close()
     return ""
 
 
@@ -121,13 +123,6 @@ def _show_journals(session: Session, since: int) -> None:
         for unit in (*UNITS, "synod.service"):
             lines = session.testbed.messages(node, unit, since)
             session.console.quote(f"{node} {unit}: {line}" for line in lines[-_LAST_LINES:])
-
-
-def _newest_deb() -> Path:
-    found = max(Path("build").glob("synod_*.deb"), key=lambda path: path.stat().st_mtime, default=None)
-    if found is None:
-        raise SynodError("there is no package of Synod in build/; try: make deb")
-    return found
 
 
 if __name__ == "__main__":

@@ -11,8 +11,10 @@ from demo import setup
 from demo.monitor import Sample
 from demo.record import Change, Gap, Mark, Moment, Step
 from demo.session import STOP_SEC, Session, seconds
-from demo.testbed import DB, NODES, VIP, WEB, clock
+from demo.testbed import DB, UNITS, VIP, WEB
+from harness.cluster import NODES, clock
 from harness.witness import silence
+from harness.witness.copies import overlaps
 from synod.base.errors import SynodError
 
 _AGENT_SEC = 30.0
@@ -39,7 +41,7 @@ def kill_agents(session: Session) -> None:
         role = "the leader's agent" if victim == leader else "the agent"
         console.command(testbed.run(victim, _KILL))
         console.quote((f"{role} on {victim} is gone",))
-    back = testbed.wait(lambda: _are_replaced(session, victims, agents) and session.is_quorate(),
+    back = session.cluster.wait(lambda: _are_replaced(session, victims, agents) and session.is_quorate(),
                       "new agents run and the cluster is quorate", timeout=_AGENT_SEC)
     console.promise(_running(session) == before, "no unit was touched: same InvocationIDs, same processes")
     touched = testbed.moments(begin)
@@ -59,14 +61,16 @@ def lose_power(session: Session) -> None:
     """Cut the power of web's node."""
     testbed, console, victim = session.testbed, session.console, session.home
     session.monitor.start()
-    testbed.wait(
+    session.cluster.wait(
         lambda: _is_served(session, clock() - 1_000_000), "the client is served", timeout=_SERVED_SEC
     )
     console.quote((f"{session.leader()} leads; now: synodctl lab kill {victim}",))
     loss = testbed.cut_power(victim)
     # A request that was made when the node was dead cannot have been answered by it.
     dead = clock()
-    testbed.wait(lambda: _is_served(session, dead), "the client is served again", timeout=_TAKEOVER_SEC)
+    session.cluster.wait(
+        lambda: _is_served(session, dead), "the client is served again", timeout=_TAKEOVER_SEC
+    )
     session.home = "node3"
     moments, marks = testbed.moments(loss.usec), testbed.marks(loss.usec)
     console.happened(sorted((*moments, *marks), key=lambda event: event.usec), loss.usec)
@@ -90,15 +94,18 @@ def come_back(session: Session) -> None:
     testbed, console, victim = session.testbed, session.console, "node2"
     before = _running(session)
     power = testbed.restore_power(victim)
-    testbed.wait(lambda: all(_online(session, node) == len(NODES) for node in NODES),
+    session.cluster.wait(session.cluster.is_settled,
                f"{victim} is a member again", timeout=_BOOT_SEC)
     online = testbed.note(victim, Change.ONLINE)
     took = (online.usec - power.usec) / 1e6
-    testbed.wait(lambda: bool(_skipped(session, victim, power)), f"the boot of {victim} comes to web",
-               timeout=_BOOT_SEC)
+    session.cluster.wait(
+        lambda: bool(_skipped(session, victim, power)),
+        f"the boot of {victim} comes to web",
+        timeout=_BOOT_SEC,
+    )
     samples = session.monitor.samples
     enough = len(samples) + _LOOKS
-    testbed.wait(lambda: len(samples) >= enough, "all nodes are looked at", timeout=_BOOT_SEC)
+    session.cluster.wait(lambda: len(samples) >= enough, "all nodes are looked at", timeout=_BOOT_SEC)
     session.monitor.stop()
     happened: list[Moment | Mark] = [*testbed.moments(power.usec), *testbed.marks(power.usec)]
     console.happened(sorted(happened, key=lambda event: event.usec), power.usec)
@@ -139,7 +146,7 @@ def _promise_one_copy(session: Session, samples: Sequence[Sample]) -> None:
     is_moved = bool(samples) and (samples[0].runs_on, samples[-1].runs_on) == (("node2",), ("node3",))
     session.console.promise(is_moved and all(len(nodes) < 2 for nodes in places),
                           f"{len(samples)} looks at all nodes since the power loss: never a second copy")
-    doubles = session.testbed.doubles(session.begin)
+    doubles = overlaps(session.cluster.copies(UNITS, session.begin))
     session.console.quote(str(double) for double in doubles)
     session.console.promise(not doubles, "nor do the nodes' journals tell of one since the first scenario")
 
@@ -163,20 +170,16 @@ def _skipped(session: Session, node: str, since: Mark) -> list[Moment]:
             if (moment.node, moment.unit, moment.step) == (node, WEB, Step.SKIPPED)]
 
 
-def _online(session: Session, node: str) -> int:
-    return sum(row.get("state") == "online" for row in session.testbed.query(node, "list-nodes"))
-
-
 def _running(session: Session) -> dict[str, tuple[str, ...]]:
     # The address needs no process: what announces it ends by itself after a second.
     places = ((DB, "node1", ("InvocationID", "MainPID")), (VIP, session.home, ("InvocationID",)),
               (WEB, session.home, ("InvocationID", "MainPID")))
-    return {f"{node} {unit}": tuple(session.testbed.show(node, unit, name) for name in names)
+    return {f"{node} {unit}": tuple(session.cluster.property(node, unit, name) for name in names)
             for unit, node, names in places}
 
 
 def _agents(session: Session) -> dict[str, str]:
-    return {node: session.testbed.show(node, "synod.service", "InvocationID") for node in NODES}
+    return {node: session.cluster.property(node, "synod.service", "InvocationID") for node in NODES}
 
 
 def _are_replaced(session: Session, victims: tuple[str, ...], before: dict[str, str]) -> bool:

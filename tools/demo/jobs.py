@@ -11,7 +11,8 @@ from dataclasses import replace
 from demo import journal, setup
 from demo.record import Change, Step
 from demo.session import START_SEC, STOP_SEC, Session, milliseconds, seconds
-from demo.testbed import DB, NODES, VIP, WEB
+from demo.testbed import DB, VIP, WEB
+from harness.cluster import NODES
 
 _BROKEN_SETTING = "shared_buffers = plenty\n"
 _RETURN_SEC = 30.0
@@ -62,7 +63,7 @@ def stop_provider(session: Session) -> None:
     again = session.console.command(
         session.testbed.run("node1", ("systemctl", "start", DB), timeout=START_SEC)
     )
-    waited = session.testbed.wait(
+    waited = session.cluster.wait(
         lambda: session.testbed.curl().status == 0, "web answers again", timeout=_RETURN_SEC
     )
     found = session.testbed.moments(again.begin)
@@ -77,7 +78,7 @@ def stop_provider(session: Session) -> None:
 def refuse_with_reason(session: Session) -> None:
     """Let the provider fail, then repair it."""
     session.promise_status(session.type("node1", "systemctl", "stop", DB, timeout=STOP_SEC))
-    session.testbed.write("node1", setup.DATABASE_CONF, setup.LISTENING + _BROKEN_SETTING)
+    session.cluster.lab.write("node1", setup.DATABASE_CONF, setup.LISTENING + _BROKEN_SETTING)
     session.console.quote((f"node1, in {setup.DATABASE_CONF}: {_BROKEN_SETTING.strip()}",))
     refused = session.type("node3", "systemctl", "start", WEB)
     session.console.promise(refused.status != 0, "the start of web is refused")
@@ -88,7 +89,7 @@ def refuse_with_reason(session: Session) -> None:
     found = session.testbed.moments(refused.begin)
     started = [moment for moment in found if moment.unit == WEB and moment.step is Step.STARTING]
     session.console.promise(not started, "web was not started anywhere")
-    session.testbed.write("node1", setup.DATABASE_CONF, setup.LISTENING)
+    session.cluster.lab.write("node1", setup.DATABASE_CONF, setup.LISTENING)
     repaired = session.type("node3", "systemctl", "start", WEB)
     session.promise_status(repaired)
     session.promise_places()
@@ -98,13 +99,15 @@ def refuse_with_reason(session: Session) -> None:
 def power_off(session: Session) -> None:
     """Switch the provider's node off in the orderly way."""
     done = session.type("node1", "systemctl", "poweroff")
-    session.testbed.wait(lambda: not session.testbed.is_on("node1"), "node1 is off", timeout=_POWEROFF_SEC)
+    session.cluster.wait(
+        lambda: not session.cluster.lab.is_on("node1"), "node1 is off", timeout=_POWEROFF_SEC
+    )
     off = (session.testbed.note("node1", Change.OFF).usec - done.begin) / 1e6
     session.console.happened(session.testbed.moments(done.begin), done.begin)
     gap = session.promise_web_stopped_first(done.begin)
     session.console.promise(True, f"node1 is off {off:.2f} s after the command")
     others = tuple(node for node in NODES if node != "node1")
-    session.testbed.wait(lambda: session.is_quorate(others) and session.leader() in others,
+    session.cluster.wait(lambda: session.is_quorate(others) and session.leader() in others,
                     "node2 and node3 go on without node1", timeout=_GO_ON_SEC)
     session.console.promise(True, f"node2 and node3 go on: quorate, led by {session.leader()}")
     session.ask_why("node3", WEB)

@@ -9,7 +9,8 @@ from demo import journal
 from demo.console import Console
 from demo.monitor import Monitor
 from demo.record import Command, Gap, Moment, Request, Step
-from demo.testbed import DB, NODES, VIP, WEB, Testbed, read_requests
+from demo.testbed import DB, VIP, WEB, Testbed, read_requests
+from harness.cluster import NODES, Cluster
 
 START_SEC = 60.0
 STOP_SEC = 90.0
@@ -17,7 +18,7 @@ STOP_SEC = 90.0
 
 @dataclass(slots=True, kw_only=True)
 class Session:
-    """A demo that is on."""
+    """The state of a running demo."""
 
     testbed: Testbed
     console: Console
@@ -29,6 +30,11 @@ class Session:
     home: str = "node2"
     """Where web and its address are."""
     figures: list[tuple[str, str]] = field(default_factory=list)
+
+    @property
+    def cluster(self) -> Cluster:
+        """The nodes."""
+        return self.testbed.cluster
 
     def type(self, node: str, *words: str, timeout: float = START_SEC) -> Command:
         """Run a command and tell of it, and of what systemd did meanwhile on any node."""
@@ -93,12 +99,11 @@ class Session:
 
     def leader(self) -> str:
         """Return the leader as a node that is never lost knows it, or nothing."""
-        rows = self.testbed.query("node3", "list-nodes")
-        return next((str(row["name"]) for row in rows if row.get("leader") is True), "")
+        return str(self.cluster.status().get("leader") or "")
 
     def is_quorate(self, nodes: Iterable[str] = NODES) -> bool:
         """Return whether all of these nodes say so."""
-        return all(self.testbed.run(node, ("synodctl", "status")).status == 0 for node in nodes)
+        return all(map(self.cluster.is_quorate, nodes))
 
 
 def seconds(done: Command) -> str:

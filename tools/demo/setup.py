@@ -5,12 +5,13 @@ PostgreSQL is the distribution's own package with its own unit; the cluster gets
 two lines.
 """
 
-import json
 
 from demo.console import Console
 from demo.record import Command
-from demo.testbed import DB, NODES, UNITS, WEB, Testbed
+from demo.testbed import DB, UNITS, WEB, Testbed
+from harness.cluster import NODES
 from synod.base.errors import SynodError
+from synod.lab import fence
 
 DATABASE_CONF = "/etc/postgresql/15/main/conf.d/demo.conf"
 LISTENING = "listen_addresses = '*'\n"
@@ -22,29 +23,21 @@ _SQL = ("CREATE ROLE web LOGIN", "CREATE DATABASE shop", r"\connect shop",
         "CREATE TABLE item (name text PRIMARY KEY, count integer NOT NULL)", "GRANT SELECT ON item TO web",
         "INSERT INTO item VALUES ('chair', 12), ('lamp', 5), ('table', 3)")
 
-_KNOWN_SEC = 20.0
-_VOTERS_SEC = 20.0
-
 
 def found_cluster(testbed: Testbed, console: Console) -> None:
     """Make one cluster of the nodes."""
     first, *others = NODES
     # An agent looks for devices when it becomes a member.
-    console.quote((f"/{testbed.install_fence_device().strip('/')}: the nodes can switch each other off",))
+    fence.install(testbed.cluster.lab)
+    console.quote((f"/{fence.DEVICE.strip('/')}: the nodes can switch each other off",))
     init = ("synodctl", "init", "--name", "demo", "--address", "10.77.0.1")
     console.command(_succeed(testbed.run(first, init)))
     for node in others:
         token = _succeed(testbed.run(first, ("synodctl", "token"))).stdout.strip()
         join = _succeed(testbed.run(node, ("synodctl", "join", first, "--token", token)))
         console.command(join, shown=f"synodctl join {first} --token $(ssh {first} synodctl token)")
-    console.step(
-        "all nodes see each other online",
-        testbed.wait(
-            lambda: all(_online(testbed, node) == len(NODES) for node in NODES),
-            "the nodes see each other online",
-            timeout=_VOTERS_SEC,
-        ),
-    )
+    text = "all nodes see each other online"
+    console.step(text, testbed.cluster.wait(testbed.cluster.is_settled, text))
 
 
 def fill_database(testbed: Testbed, console: Console) -> None:
@@ -52,7 +45,7 @@ def fill_database(testbed: Testbed, console: Console) -> None:
     node = NODES[0]
     sql = _succeed(testbed.run(node, psql(*(f"--command={command}" for command in _SQL))))
     console.command(sql, shown="psql: a database 'shop' with a table 'item' of three rows")
-    testbed.write(node, DATABASE_CONF, LISTENING)
+    testbed.cluster.lab.write(node, DATABASE_CONF, LISTENING)
     _succeed(testbed.run(node, ("sh", "-c", f"echo '{_ACCESS}' >>/etc/postgresql/15/main/pg_hba.conf")))
 
 
@@ -61,17 +54,16 @@ def annotate(testbed: Testbed, console: Console) -> None:
     # Both by name: systemctl does not wait for what a stop takes along.
     stopped = [_succeed(done) for done in testbed.run_everywhere(("systemctl", "disable", "--now",
                                                                 "postgresql.service", DB))]
-    _tell_of_all(console, stopped)
+    _show_slowest(console, stopped)
     for file in testbed.install_files():
         console.quote((f"/{file}",))
     verified = console.command(_succeed(testbed.run(NODES[0], ("synodctl", "verify"))))
     console.quote(verified.stdout.splitlines())
     # Every node would start web when it boots: the cluster sees to it that one does.
     for words in (("systemctl", "enable", "--no-reload", WEB), ("systemctl", "daemon-reload")):
-        _tell_of_all(console, [_succeed(done) for done in testbed.run_everywhere(words)])
-    console.step("the cluster knows what every node has of the units", testbed.wait(
-        lambda: all(_is_reported(testbed, unit) for unit in UNITS), "every node has reported the units",
-        timeout=_KNOWN_SEC))
+        _show_slowest(console, [_succeed(done) for done in testbed.run_everywhere(words)])
+    console.step("the cluster knows what every node has of the units", testbed.cluster.wait(
+        lambda: all(_is_reported(testbed, unit) for unit in UNITS), "every node has reported the units"))
 
 
 def psql(*options: str) -> tuple[str, ...]:
@@ -79,18 +71,12 @@ def psql(*options: str) -> tuple[str, ...]:
     return ("runuser", "-u", "postgres", "--", "psql", "--quiet", "--set=ON_ERROR_STOP=1", *options)
 
 
-def _online(testbed: Testbed, node: str) -> int:
-    return sum(row.get("state") == "online" for row in testbed.query(node, "list-nodes"))
-
-
 def _is_reported(testbed: Testbed, unit: str) -> bool:
     """Return whether all nodes know that all nodes have the unit: whichever leads, it can place it."""
-    said = testbed.run_everywhere(("synodctl", "show", unit, "--json=short"))
-    return all(done.status == 0 and sorted(json.loads(done.stdout)["reports"]) == list(NODES)
-               for done in said)
+    return all(sorted(testbed.cluster.show(unit, node).get("reports", ())) == list(NODES) for node in NODES)
 
 
-def _tell_of_all(console: Console, done: list[Command]) -> None:
+def _show_slowest(console: Console, done: list[Command]) -> None:
     longest = max(done, key=lambda command: command.seconds)
     console.command(longest, where="all nodes")
 

@@ -1,70 +1,67 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Draws runs: a row for each measure and system, a dot for each run, a stroke for the median.
-
-Each measure has a scale of its own, from nothing to its largest value. Pure.
-"""
+"""The charts of the benchmarks, drawn with matplotlib. Needs no display."""
 
 import statistics
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
-from demo.timeline import svg
+import matplotlib as mpl
+from matplotlib.figure import Figure
 
-_LABEL: Final = 120.0
-"""Room for what stands on the right of a scale."""
-_SCALE: Final = 410.0
-_TOP: Final = 78.0
-_ROW: Final = 20.0
-_SPACE: Final = 12.0
-_STYLE: Final = """
-text { font: 12px 'DejaVu Sans', 'Segoe UI', Helvetica, Arial, sans-serif; fill: #1f2933 }
-.title { font-size: 17px; font-weight: bold } .quiet { fill: #616e7c } .right { text-anchor: end }
-.page { fill: #fff } .grid { stroke: #dde2e8 }
-"""
+from harness.results import OURS, Comparison
+
+_COLOURS: Final = {OURS: "#2563a8", "pacemaker": "#c2620c", "etcd": "#c2620c"}
+_OTHER_COLOUR: Final = "#6b7785"
+_WIDTH_INCHES: Final = 9.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Row:
-    """The runs of one system, of which there is at least one."""
+def dots(comparison: Comparison) -> Figure:
+    """Draw one panel per measure and one row per system: a dot for each run, a bar for the median."""
+    panels = [(measure, found) for measure in comparison.measures if (found := comparison.of(measure))]
+    height = 0.8 + sum(0.6 + 0.22 * len(found) for _, found in panels)
+    figure = Figure(figsize=(_WIDTH_INCHES, height), layout="constrained")
+    figure.suptitle(f"{comparison.title}\nA dot is one run, the bar is the median.")
+    if not panels:
+        return figure
+    grid = figure.subplots(len(panels), squeeze=False, sharex=comparison.is_logarithmic,
+                           height_ratios=[len(found) for _, found in panels])
+    for (axes,), (measure, found) in zip(grid, panels, strict=True):
+        for row, (system, values) in enumerate(found.items()):
+            colour, median = _COLOURS.get(system, _OTHER_COLOUR), statistics.median(values)
+            axes.scatter(values, [row] * len(values), color=colour, alpha=0.6, label=system, clip_on=False)
+            axes.plot([median, median], [row - 0.4, row + 0.4], color=colour, linewidth=2.5)
+            axes.text(1.02, row, f"{comparison.show(median)} {measure.unit}", va="center",
+                      transform=axes.get_yaxis_transform())
+        if comparison.is_logarithmic:
+            axes.set_xscale("log")
+        else:
+            axes.set_xlim(0, 1.05 * max(map(max, found.values())) or 1)
+        axes.set_title(measure.text, loc="left", fontsize="medium")
+        axes.set_yticks(range(len(found)), list(found))
+        axes.set_ylim(len(found) - 0.5, -0.5)
+        axes.xaxis.set_major_formatter(lambda value, _: comparison.show(value))
+        axes.grid(axis="x", alpha=0.3)
+        axes.spines[["top", "right", "left"]].set_visible(False)
+    return figure
 
-    system: str
-    values: Sequence[float]
-    label: str
-    """The median, for people."""
+
+def curves(
+    title: str, labels: tuple[str, str], x: Sequence[float], y: Mapping[str, Sequence[float]]
+) -> Figure:
+    """Draw one line per item of ``y``; ``labels`` name the two axes."""
+    figure = Figure(figsize=(_WIDTH_INCHES, 4), layout="constrained")
+    axes = figure.subplots()
+    for name, values in y.items():
+        axes.plot(x, values, marker="o", label=name)
+    axes.set(title=title, xlabel=labels[0], ylabel=labels[1], xlim=(0, None), ylim=(0, None))
+    axes.grid(alpha=0.3)
+    axes.legend()
+    return figure
 
 
-def render(
-    title: str,
-    subtitle: str,
-    groups: Sequence[tuple[str, Sequence[Row]]],
-    colours: Mapping[str, str],
-    left: float,
-) -> str:
-    """Return the picture, as a document that stands alone.
-
-    ``groups`` has the rows of each measure under its name; ``colours`` those of each system; ``left`` is the
-    room for names.
-    """
-    right = left + _SCALE
-    width, y, drawn = right + _LABEL, _TOP, list[str]()
-    for name, rows in groups:
-        largest = max((value for row in rows for value in row.values), default=0.0)
-        for number, row in enumerate(rows):
-            drawn += [svg.text(24, y + 14, name, "name")] if number == 0 else []
-            values = (*row.values, statistics.median(row.values))
-            places = [left + value / largest * _SCALE for value in values]
-            drawn += [svg.line(left, y + 10, right, y + 10, "grid"),
-                      svg.text(left - 16, y + 14, row.system, "right"),
-                      *(svg.circle(place, y + 10, 4.5, row.system) for place in places[:-1]),
-                      svg.rect(places[-1] - 1.5, y + 2, 3, 16, f"{row.system}-median"),
-                      svg.text(right + 16, y + 14, row.label, "median")]  # fmt: skip
-            y += _ROW
-        y += _SPACE if rows else 0
-    style = _STYLE + "".join(
-        f".{system} {{ fill: {colour}; fill-opacity: .6 }} .{system}-median {{ fill: {colour} }}\n"
-        for system, colour in colours.items()
-    )
-    head = [svg.rect(0, 0, width, y + 8, "page"), svg.text(24, 32, title, "title"),
-            svg.text(24, 54, subtitle, "quiet")]  # fmt: skip
-    return svg.document(width, y + 8, title, style, [*head, *drawn])
+def save(figure: Figure, path: Path) -> Path:
+    """Write a chart in the format of the file's suffix; return the path."""
+    with mpl.rc_context({"svg.fonttype": "none"}):  # text stays text: small files that can be searched
+        figure.savefig(path)
+    return path

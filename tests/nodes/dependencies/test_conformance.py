@@ -35,7 +35,7 @@ def test_dependencies_mean_across_nodes_what_they_mean_on_one(cluster: Cluster) 
     chosen += [cell for cell in cells(("notify",)) if (cell.rule.name, cell.event.name) in MORE]
     differing = {
         cell.title: text
-        for cell, across in run_across(cluster.lab, chosen).items()
+        for cell, across in run_across(cluster, chosen).items()
         if (text := difference(cell.rule, RECORD[cell.title], across)) and not intended(cell)
     }
     assert not differing

@@ -20,7 +20,7 @@ FAULT = replace(next(fault for fault in FAULTS if fault.name == "power-provider"
 
 @ONE_RELEASE
 def test_power_loss_of_the_provider_in_every_phase(cluster: Cluster) -> None:
-    runner = Runner(cluster.lab)
+    runner = Runner(cluster)
     runner.install()
     try:
         outcomes = runner.run(FAULT)

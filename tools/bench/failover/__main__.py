@@ -8,18 +8,17 @@ labs go down whatever happens, also on SIGTERM and Ctrl-C; what a SIGKILL leaves
 """
 
 import argparse
-import signal
 import sys
 import tempfile
 import textwrap
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from bench.failover import chart, trial
+from bench.failover import trial
 from bench.failover.figures import (
     ADDRESS_START,
     CRASH,
@@ -29,17 +28,16 @@ from bench.failover.figures import (
     UNFENCED,
     UNFENCED_ADDRESS,
     Figures,
-    Measure,
-    result,
-    table,
 )
 from bench.failover.ours import ADDRESS_UNIT, PLAIN_UNIT, Ours
 from bench.failover.pacemaker import MONITOR_SEC, PACKAGES, Pacemaker
-from bench.failover.system import NODES, RELEASE, System
+from bench.failover.system import UNITS, System
+from harness import chart, command
+from harness.cluster import boot
+from harness.results import Measure
 from harness.witness.copies import Overlap, overlaps
 from synod.base.errors import SynodError
-from synod.lab import remains, rootfs
-from synod.lab.cluster import Lab
+from synod.lab import rootfs
 
 _REASON_CHARACTERS_MAX: Final = 160
 _NOTES: Final = """\
@@ -47,7 +45,7 @@ Runs alternate on one machine. The clock starts when the node's link goes down o
 unit is active when PID 1 of its node says so. The client asks for the address every 10 ms."""
 _NOTES_OF_PACEMAKER: Final = f"""\
 Without a fence device Pacemaker runs with stonith-enabled=false: it has no proof that a silent node is dead,
-and one that is only cut off keeps its copy. Synod waits until the node's fuse must have ended the copy.
+and one that is only cut off keeps its copy. Synod waits until the node's watchdog must have ended the copy.
 Pacemaker turns Restart= off and looks after a service every {MONITOR_SEC} s; kills are spread over that.
 With the fence device it runs with stonith-action=off, as Synod does. All else are the packages' defaults."""
 
@@ -91,7 +89,7 @@ class Bench:
             self._print_progress(number, CRASH, system.name, seconds)
             if isinstance(system, Ours):
                 holder = system.holder()
-                system.run(holder, "systemctl", "start", PLAIN_UNIT)
+                system.cluster.ok(holder, "systemctl", "start", PLAIN_UNIT)
                 self.figures.add(CRASH, PLAIN, trial.kill_alone(system, holder, PLAIN_UNIT))
 
         self.in_turn(kill_process)
@@ -119,56 +117,39 @@ class Bench:
 
 def main() -> int:
     """Run the benchmark."""
-    parser = argparse.ArgumentParser(prog="make bench-failover", description="How long failover takes.")
-    parser.add_argument("--rounds", type=_positive, default=5, help="runs of each kind (default: 5)")
-    parser.add_argument("--deb", type=Path, default=None, help="package of Synod; else the newest in build/")
-    parser.add_argument("--output", type=Path, default=Path("build/bench"), help="where the chart goes")
-    options = parser.parse_args()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, frame: sys.exit(128 + number))
-    try:
-        return _measure(options.rounds, options.deb or _newest_deb(), options.output)
-    except SynodError as error:
-        print(f"bench-failover: {error}", file=sys.stderr)
-        return int(error.exit_status)
+    parser = command.make_parser("bench-failover", "How long failover takes.", "bench", release="bookworm")
+    parser.add_argument("--rounds", type=command.positive, default=5, help="runs of each kind (default: 5)")
+    return command.run(parser, _measure)
 
 
-def _measure(rounds: int, deb: Path, output: Path) -> int:
+def _measure(options: argparse.Namespace) -> int:
     begin = time.monotonic()
     with ExitStack() as stack:
-        systems: list[System] = [stack.enter_context(_system(Ours, deb=deb))]
-        absence = _absence_of_pacemaker()
+        cluster = stack.enter_context(boot(Ours.lab_name, release=options.release, deb=options.deb))
+        systems: list[System] = [Ours(cluster)]
+        absence = _absence_of_pacemaker(options.release)
         if absence:
             print(f"Pacemaker is not measured: {absence}", flush=True)
         else:
-            systems.append(stack.enter_context(_system(Pacemaker, packages=PACKAGES)))
+            peer = boot(Pacemaker.lab_name, release=options.release, packages=PACKAGES)
+            systems.append(Pacemaker(stack.enter_context(peer)))
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="synod-bench-")))
-        bench = Bench(
-            systems=systems,
-            rounds=rounds,
-            replies={system.name: scratch / system.name for system in systems},
-        )
-        for path in bench.replies.values():
-            path.touch()
-        for system in systems:
-            stack.callback(system.stop_client)
+        replies = {system.name: scratch / system.name for system in systems}
+        bench = Bench(systems=systems, rounds=options.rounds, replies=replies)
         bench.in_turn(lambda system, _: system.set_up(), rounds=1)
         for system in bench.systems:
-            system.start_client(bench.replies[system.name])
+            stack.enter_context(system.start_client(replies[system.name]))
         bench.power_losses(UNFENCED, UNFENCED_ADDRESS)
         bench.crashes()
         bench.in_turn(lambda system, _: system.enable_fencing(), rounds=1)
         bench.power_losses(FENCED, FENCED_ADDRESS)
-        doubles = {system.name: overlaps(system.copies()) for system in bench.systems}
-    return _report(bench, doubles, absence, output, time.monotonic() - begin)
+        doubles = {one.name: overlaps(one.cluster.copies(list(UNITS), one.begin)) for one in bench.systems}
+    return _report(bench, doubles, absence, options.output, time.monotonic() - begin)
 
 
 def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, output: Path, took: float) -> int:
     """Print and draw what was seen; return the exit status."""
-    print()
-    for line in table(bench.figures):
-        print(line)
-    print()
+    print("", *bench.figures.table(), "", sep="\n")
     for system, found in doubles.items():
         print(f"{system}: of the {2 * bench.rounds} nodes that died {bench.led.get(system, 0)} led; "
               f"units that ran twice at once: {len(found) or 'none'}")
@@ -176,9 +157,7 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
             print(f"    {overlap}")
     print(_NOTES)
     print(f"Pacemaker is not measured: {absence}" if absence else _NOTES_OF_PACEMAKER)
-    output.mkdir(parents=True, exist_ok=True)
-    picture = output / "failover.svg"
-    picture.write_text(chart.render(bench.figures), encoding="utf-8")
+    picture = chart.save(chart.dots(bench.figures), output / "failover.svg")
     print(f"chart: {picture}; all of it took {took:.0f} s")
     more: dict[str, int | float | str] = {f"{name}_overlaps": len(found) for name, found in doubles.items()}
     more |= {f"{system}_leaders_lost": count for system, count in bench.led.items()}
@@ -190,46 +169,18 @@ def _report(bench: Bench, doubles: dict[str, list[Overlap]], absence: str, outpu
         print(f"bench-failover: Pacemaker dropped out: {bench.trouble}", file=sys.stderr)
     if broken:
         print(f"bench-failover: Synod has broken its promise: {broken[0]}", file=sys.stderr)
-    print(result(bench.figures, more), flush=True)
+    print(bench.figures.result(more), flush=True)
     return 1 if broken or bench.trouble else 0
 
 
-@contextmanager
-def _system(
-    kind: type[System], *, deb: Path | None = None, packages: Sequence[str] = ()
-) -> Iterator[System]:
-    """Make the nodes of a system, and remove them afterwards."""
-    name = kind.lab_name
-    if name in remains.labs() and name not in remains.orphans():
-        raise SynodError(f"another run of this benchmark has lab '{name}'; "
-                         f"else try: synodctl lab down --name {name}")
-    with Lab(name) as lab:
-        lab.up(nodes=len(NODES), release=RELEASE, packages=packages, deb=deb)
-        yield kind(lab)
-
-
-def _absence_of_pacemaker() -> str:
+def _absence_of_pacemaker(release: str) -> str:
     """Return why Pacemaker cannot be measured, nothing if it can; the first time it takes half a minute."""
     try:
-        rootfs.prepare(RELEASE, PACKAGES, None)
+        rootfs.prepare(release, PACKAGES, None)
     except SynodError as error:
         reason = textwrap.shorten(str(error), _REASON_CHARACTERS_MAX, placeholder=" ...")
         return f"no nodes with {', '.join(PACKAGES)}: {reason}"
     return ""
-
-
-def _newest_deb() -> Path:
-    found = max(Path("build").glob("synod_*.deb"), key=lambda path: path.stat().st_mtime, default=None)
-    if found is None:
-        raise SynodError("there is no package of Synod in build/; try: make deb")
-    return found
-
-
-def _positive(text: str) -> int:
-    number = int(text)
-    if number < 1:
-        raise argparse.ArgumentTypeError("at least 1")
-    return number
 
 
 if __name__ == "__main__":

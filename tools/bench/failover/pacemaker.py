@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from bench.failover.figures import PEER
-from bench.failover.system import ADDRESS, NODES, PREFIX_LENGTH, System
+from bench.failover.system import ADDRESS, PREFIX_LENGTH, UNITS, System
+from harness.cluster import NODES
 from synod.lab import fence
 
 PACKAGES: Final = ("corosync", "pacemaker", "pacemaker-cli-utils", "resource-agents")
@@ -82,29 +83,29 @@ class Pacemaker(System):
 
     def set_up(self) -> None:
         """Form the cluster, and configure it as an administrator without a fence device would."""
-        self.install_units()
-        nodes = "".join(_NODE.format(name=node, number=number, address=self.lab.state.address(node))
+        address = self.cluster.lab.state.address
+        nodes = "".join(_NODE.format(name=node, number=number, address=address(node))
                         for number, node in enumerate(NODES, 1))
-        self.run_everywhere("sh", "-c", _FORGET)
+        self.cluster.everywhere("sh", "-c", _FORGET)
         for node in NODES:
-            self.lab.write(node, "/etc/corosync/corosync.conf", _COROSYNC.format(nodes=nodes))
-        self.run_everywhere("systemctl", "daemon-reload")
-        self.run_everywhere("systemctl", "start", "corosync", "pacemaker")
-        self.wait(self.is_whole, "all nodes online", timeout=_FORM_SEC)
+            self.cluster.lab.write(node, "/etc/corosync/corosync.conf", _COROSYNC.format(nodes=nodes))
+        self.cluster.write_units(UNITS)
+        self.cluster.everywhere("systemctl", "start", "corosync", "pacemaker")
+        self.cluster.wait(self.is_whole, "all nodes online", timeout=_FORM_SEC)
         self._set("crm_config", "stonith-enabled", "false")
         self._set("crm_config", "stonith-action", "off")
         self._set("rsc_defaults", "resource-stickiness", "100")
         for scope, text in (("resources", _RESOURCES), ("constraints", _CONSTRAINTS)):
-            self.run(NODES[0], "cibadmin", "--replace", f"--scope={scope}", "--xml-pipe", stdin=text)
+            self.cluster.ok(NODES[0], "cibadmin", "--replace", f"--scope={scope}", "--xml-pipe", stdin=text)
 
     def enable_fencing(self) -> None:
         """Install the agent, and make it a device of the cluster."""
-        switch = fence.start(self.lab.name)
+        switch = fence.start(self.cluster.lab.name)
         agent = _AGENT.read_text(encoding="utf-8")
-        self.run_everywhere("sh", "-c", _INSTALL_AGENT, stdin=agent)
+        self.cluster.everywhere("sh", "-c", _INSTALL_AGENT, stdin=agent)
         device = _DEVICE.format(address=switch.address, port=switch.port, token=switch.token,
                                 nodes=" ".join(NODES))
-        self.run(NODES[0], "cibadmin", "--create", "--scope=resources", "--xml-pipe", stdin=device)
+        self.cluster.ok(NODES[0], "cibadmin", "--create", "--scope=resources", "--xml-pipe", stdin=device)
         self._set("crm_config", "stonith-enabled", "true")
 
     def is_whole(self) -> bool:
@@ -115,7 +116,7 @@ class Pacemaker(System):
         states = [(node.get("name"), node.get("online"), node.get("pending"), node.get("unclean"))
                   for node in self._status().iterfind("./nodes/node")]
         whole = sorted(states) == [(node, "true", "false", "false") for node in NODES]
-        said = self.lab.exec(leader, ("crmadmin", f"--status={leader}"), check=False).stdout
+        said = self.cluster.run(leader, "crmadmin", f"--status={leader}").stdout
         return whole and "S_IDLE" in said and self._has_started_all()
 
     def leader(self) -> str:
@@ -128,11 +129,11 @@ class Pacemaker(System):
         return all(active == "true" for active in found)
 
     def _status(self) -> ET.Element:
-        done = self.lab.exec(NODES[0], ("crm_mon", "--one-shot", "--output-as=xml"), check=False)
+        done = self.cluster.run(NODES[0], "crm_mon", "--one-shot", "--output-as=xml")
         try:
             return ET.fromstring(done.stdout)
         except ET.ParseError:
             return ET.Element("none")
 
     def _set(self, kind: str, name: str, value: str) -> None:
-        self.run(NODES[0], "crm_attribute", f"--type={kind}", f"--name={name}", f"--update={value}")
+        self.cluster.ok(NODES[0], "crm_attribute", f"--type={kind}", f"--name={name}", f"--update={value}")

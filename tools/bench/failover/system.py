@@ -1,26 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Three real nodes with a dependent pair and an address, whatever keeps them up; a thin layer over the lab.
+"""The base class of the compared systems: three nodes that keep two units and an address running.
 
-The pair is one unit file each, the same for both systems: ``[X-Synod]`` is a section that systemd passes
-over. Everything is waited for within a limit. Decides nothing about what ought to happen.
+The two units, db and app, are called the pair. Both systems use the same unit files, because systemd
+ignores the section ``[X-Synod]``.
 """
 
-import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import ClassVar, Final
 
+from harness.cluster import NODES, Cluster, clock
 from harness.witness import journal
-from harness.witness.copies import Event, Interval, Loss, intervals
 from harness.witness.outside import Client
-from synod.base.errors import SynodError, TimedOutError
-from synod.lab import process
-from synod.lab.cluster import Lab
+from synod.base.errors import SynodError
 
-NODES: Final = ("node1", "node2", "node3")
-RELEASE: Final = "bookworm"
 DB: Final = "db.service"
 APP: Final = "app.service"
 ADDRESS: Final = "10.77.0.150"
@@ -40,12 +33,10 @@ Restart=always
 """
 # Says when it kills, since that is when the clock starts.
 _KILL: Final = "import os, sys, time; print(time.time_ns() // 1000); os.kill(int(sys.argv[1]), 9)"
-_INVOCATIONS: Final = "run/systemd/units"
+_INVOCATIONS: Final = "/run/systemd/units"
 """systemd keeps a link invocation:UNIT there while the unit is not inactive: to look costs no process."""
 
-_POLL_SEC: Final = 0.05
 _SETTLE_POLL_SEC: Final = 0.5
-_COMMAND_SEC: Final = 30.0
 _SETTLE_SEC: Final = 90.0
 """Pacemaker takes up to half a minute until a node that has come back takes part."""
 
@@ -61,11 +52,6 @@ UNITS: Final = {
 }
 
 
-def clock() -> int:
-    """Return the time in microseconds, as the journals have it."""
-    return time.time_ns() // 1000
-
-
 class System(ABC):
     """A lab and the system on it that keeps the pair up."""
 
@@ -73,13 +59,11 @@ class System(ABC):
     """As in the table."""
     lab_name: ClassVar[str]
     daemons: ClassVar[tuple[str, ...]]
-    """The system's own units, whose words matter when something goes wrong."""
+    """The system's own units, whose journal is shown after a failure."""
 
-    def __init__(self, lab: Lab) -> None:
-        self.lab = lab
-        self.losses: list[Loss] = []
-        self._begin = clock()
-        self._client: Client | None = None
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.begin = clock()
 
     @abstractmethod
     def set_up(self) -> None:
@@ -97,48 +81,13 @@ class System(ABC):
     def leader(self) -> str:
         """Return the node that decides for the others, empty if they do not say."""
 
-    # Nodes
-
-    def run(self, node: str, *argv: str, stdin: str = "", timeout: float = _COMMAND_SEC) -> str:
-        """Run a program on a node; return its output. A failure is an error."""
-        return self.lab.exec(node, argv, stdin=stdin, timeout=timeout).stdout.strip()
-
-    def succeeds(self, node: str, *argv: str) -> bool:
-        """Return whether a program on a node does."""
-        return self.lab.exec(node, argv, check=False, timeout=_COMMAND_SEC).returncode == 0
-
-    def run_everywhere(self, *argv: str, stdin: str = "") -> None:
-        """Run a program on all nodes at once."""
-        with ThreadPoolExecutor(len(NODES)) as pool:
-            list(pool.map(lambda node: self.run(node, *argv, stdin=stdin), NODES))
-
-    def install_units(self) -> None:
-        """Write the pair's unit files on all nodes; a reload is left to the caller."""
-        for node in NODES:
-            for name, text in UNITS.items():
-                self.lab.write(node, f"/etc/systemd/system/{name}", text)
-
-    def lose_power(self, node: str) -> int:
-        """Cut a node's power; return when it began."""
-        begin = clock()
-        self.lab.kill(node)
-        self.losses.append(Loss(usec=clock(), node=node))
-        return begin
-
     def settle(self) -> None:
         """Switch on what is off, and wait until all is as it was before anything happened."""
-        for node in NODES:
-            self.lab.boot(node)
-        self.wait(lambda: self.is_whole() and bool(self.holder()), "all nodes take part, the pair is active",
-                  timeout=_SETTLE_SEC, poll=_SETTLE_POLL_SEC)
-
-    def wait(self, condition: Callable[[], bool], what: str, *, timeout: float,
-             poll: float = _POLL_SEC) -> None:
-        """Wait until the condition is true, at most ``timeout`` seconds."""
-        if not process.wait_until(condition, timeout=timeout, poll=poll):
-            raise TimedOutError(f"{self.name}: not within {timeout:g} s: {what}")
-
-    # Units
+        self.cluster.power_on()
+        what = f"{self.name}: all nodes take part, the pair is active"
+        self.cluster.wait(
+            lambda: self.is_whole() and self.holder(), what, _SETTLE_SEC, poll=_SETTLE_POLL_SEC
+        )
 
     def holder(self) -> str:
         """Return the node on which the pair is active, empty if there is none."""
@@ -149,58 +98,28 @@ class System(ABC):
 
     def are_active(self, node: str, *units: str) -> bool:
         """Return whether systemd on a node calls all of these units active."""
-        return all(self.succeeds(node, "systemctl", "is-active", "--quiet", unit) for unit in units)
+        return all(self.cluster.systemctl(node, "is-active", "--quiet", unit) == 0 for unit in units)
 
     def invocation(self, node: str, unit: str) -> str:
         """Return which start of a unit on a node it is that has not ended yet; empty if there is none."""
         try:
-            link = Path(f"/proc/{self.lab.pid(node)}/root/{_INVOCATIONS}/invocation:{unit}")
-            return link.readlink().name
+            return self.cluster.path(node, f"{_INVOCATIONS}/invocation:{unit}").readlink().name
         except (SynodError, OSError):
             return ""
 
     def kill_main_process(self, node: str, unit: str) -> int:
         """Send SIGKILL to the main process of a unit; return when."""
-        pid = self.run(node, "systemctl", "show", "--property=MainPID", "--value", unit)
-        return int(self.run(node, "/usr/bin/python3", "-ISc", _KILL, pid))
-
-    def events(self, units: Sequence[str] = (DB, APP)) -> list[Event]:
-        """Return what systemd did to units on any node since the beginning, in order."""
-        found = []
-        for node in NODES:
-            if self.lab.is_on(node):
-                self.run(node, "journalctl", "--sync")
-            text = self._read(node, journal.command(self._journal(node), units, self._begin))
-            found += journal.events(node, text)
-        return sorted((event for event in found if event.usec >= self._begin), key=lambda event: event.usec)
+        pid = self.cluster.property(node, unit, "MainPID")
+        return int(self.cluster.ok(node, "/usr/bin/python3", "-ISc", _KILL, pid))
 
     def journal_tail(self) -> list[str]:
-        """Return what the system and the pair said last on each node, on or off."""
+        """Return the last journal lines of the system's daemons and of the pair on each node, on or off."""
         lines = []
         for node in NODES:
-            command = journal.last_command(self._journal(node), (*self.daemons, DB, APP))
-            lines += [node, *(f"    {line}" for line in self._read(node, command).splitlines())]
+            text = self.cluster.read_journal(node, journal.last_command, (*self.daemons, DB, APP))
+            lines += [node, *(f"    {line}" for line in text.splitlines())]
         return lines
 
-    def copies(self) -> list[Interval]:
-        """Return every copy of the pair's units that there was."""
-        return intervals(self.events(), self.losses, clock())
-
-    # The client outside
-
-    def start_client(self, output: Path) -> None:
-        """Let the client ask for the address until the lab ends; it writes to ``output``."""
-        program = Path(__file__).with_name("client.py")
-        self._client = Client(self.lab, program, ADDRESS, output=output)
-
-    def stop_client(self) -> None:
-        """End the client."""
-        if self._client is not None:
-            self._client.end()
-            self._client = None
-
-    def _journal(self, node: str) -> Path:
-        return journal.directory(self.lab.state, node)
-
-    def _read(self, node: str, command: Sequence[str]) -> str:
-        return process.run(command, timeout=_COMMAND_SEC, what=f"read the journal of {node}")
+    def start_client(self, output: Path) -> Client:
+        """Start the client that pings the address from outside; it writes to ``output``."""
+        return Client(self.cluster.lab, Path(__file__).with_name("client.py"), ADDRESS, output=output)

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The misfortunes, each the same for both systems, and what they cost.
+"""Injects a power loss or a crash, in the same way for both systems, and measures the recovery.
 
-What happens is watched cheaply and coarsely while it happens; the figures come from the journals and the
-client's replies afterwards, hence watching costs nothing that is measured.
+Recovery is polled cheaply. The times come from the journals and the client's replies afterwards, so polling
+does not affect them.
 """
 
 from collections.abc import Sequence
@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from bench.failover.system import APP, DB, NODES, System, clock
+from bench.failover.system import APP, DB, System
+from harness.cluster import NODES, clock
 from harness.witness import outside, silence
-from harness.witness.copies import Step
+from harness.witness.copies import Event, Step
 from synod.base.errors import SynodError
 
 _RECOVERY_SEC: Final = 60.0
@@ -35,19 +36,20 @@ class Outage:
 def lose_power(system: System, replies: Path) -> Outage:
     """Cut the power of the node that has the pair, and wait until it is active elsewhere."""
     system.settle()
-    system.wait(lambda: _is_served(replies), "the client is served", timeout=_RECOVERY_SEC)
+    system.cluster.wait(lambda: _is_served(replies), "the client is served", timeout=_RECOVERY_SEC)
     victim, leader = system.holder(), system.leader()
-    begin = system.lose_power(victim)
+    begin = clock()
+    system.cluster.cut_power(victim)
     others = [node for node in NODES if node != victim]
-    system.wait(lambda: any(system.invocation(node, APP) for node in others), "app starts elsewhere",
+    system.cluster.wait(lambda: any(system.invocation(node, APP) for node in others), "app starts elsewhere",
              timeout=_RECOVERY_SEC)
-    system.wait(lambda: system.holder() in others and _is_served(replies),
+    system.cluster.wait(lambda: system.holder() in others and _is_served(replies),
              "the pair is active elsewhere, and the client is served", timeout=_RECOVERY_SEC)
     gap = silence.longest(read_replies(replies), begin)
     if gap is None:
         raise SynodError(f"{system.name}: the client got no reply before the power loss")
     outage = Outage(pair=_active_after(system, APP, begin), address=gap.seconds, led=victim == leader)
-    system.lab.boot(victim)
+    system.cluster.lab.boot(victim)
     return outage
 
 
@@ -60,21 +62,21 @@ def kill_process(system: System, phases: list[float], interval: float) -> float:
     """
     system.settle()
     if phases:
-        started = max(event.usec for event in system.events((DB,)) if event.step is Step.ACTIVE)
+        started = max(event.usec for event in _events(system, DB) if event.step is Step.ACTIVE)
         now = clock()
         phase, delay = next_phase(phases, (now - started) / 1e6, interval)
         phases.remove(phase)
         due = now + int(delay * 1e6)
-        system.wait(lambda: clock() >= due, "the moment to kill db", timeout=2 * interval)
+        system.cluster.wait(lambda: clock() >= due, "the moment to kill db", timeout=2 * interval)
     holder = system.holder()
     before = system.invocation(holder, DB)
     begin = system.kill_main_process(holder, DB)
-    system.wait(
+    system.cluster.wait(
         lambda: any(system.invocation(node, DB) not in ("", before) for node in NODES),
         "db starts again",
         timeout=_RECOVERY_SEC,
     )
-    system.wait(lambda: bool(system.holder()), "the pair is active again", timeout=_RECOVERY_SEC)
+    system.cluster.wait(lambda: bool(system.holder()), "the pair is active again", timeout=_RECOVERY_SEC)
     return _active_after(system, DB, begin)
 
 
@@ -82,14 +84,17 @@ def kill_alone(system: System, node: str, unit: str) -> float:
     """Kill the main process of a unit that no cluster has to do with; otherwise as ``kill_process``."""
     before = system.invocation(node, unit)
     begin = system.kill_main_process(node, unit)
-    system.wait(lambda: system.invocation(node, unit) not in ("", before) and system.are_active(node, unit),
-             f"{unit} is active again", timeout=_RECOVERY_SEC)
+    system.cluster.wait(
+        lambda: system.invocation(node, unit) not in ("", before) and system.are_active(node, unit),
+        f"{unit} is active again",
+        timeout=_RECOVERY_SEC,
+    )
     return _active_after(system, unit, begin)
 
 
 def last_start(system: System, unit: str) -> float:
     """Return the seconds that a unit's latest start took, from PID 1's "Starting" to its "Started"."""
-    last = {event.step: event.usec for event in system.events((unit,))}
+    last = {event.step: event.usec for event in _events(system, unit)}
     if not 0 < last.get(Step.STARTING, 0) < last.get(Step.ACTIVE, 0):
         raise SynodError(f"{system.name}: no journal says how long {unit} took to start")
     return (last[Step.ACTIVE] - last[Step.STARTING]) / 1e6
@@ -106,6 +111,10 @@ def read_replies(path: Path) -> list[int]:
     return [int(line) for line in outside.lines(path)]
 
 
+def _events(system: System, unit: str) -> list[Event]:
+    return system.cluster.events((unit,), system.begin)
+
+
 def _is_served(replies: Path) -> bool:
     return clock() - max(read_replies(replies)[-1:], default=0) < _REPLY_USEC
 
@@ -113,7 +122,7 @@ def _is_served(replies: Path) -> bool:
 def _active_after(system: System, unit: str, begin: int) -> float:
     """Return the seconds from a moment to the first time that a unit was active after it."""
     found = [
-        event.usec for event in system.events((unit,)) if event.step is Step.ACTIVE and event.usec > begin
+        event.usec for event in _events(system, unit) if event.step is Step.ACTIVE and event.usec > begin
     ]
     if not found:
         raise SynodError(f"{system.name}: no journal says when {unit} was active again")

@@ -7,20 +7,20 @@ cannot be had, it says so and measures the embedded log alone. Everything goes d
 on SIGTERM and Ctrl-C; what a SIGKILL leaves is removed by the next run.
 """
 
-import argparse
-import signal
 import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from bench.log import chart, etcd
-from bench.log.figures import GAP, PAUSE, PROPOSERS, Figures, Measure, p50, p99, result, table, throughput
+from bench.log import etcd
+from bench.log.figures import GAP, PAUSE, PROPOSERS, Figures, p50, p99, throughput
 from bench.log.hosts import make_hosts
 from bench.log.ours import Ours
 from bench.log.system import System
 from bench.log.workload import ENTRY_BYTES
+from harness import chart, command
+from harness.results import Measure
 from synod.base.errors import SynodError
 
 _NOTES: Final = f"""\
@@ -32,18 +32,10 @@ on one computer, whose processors all of them share."""
 
 def main() -> int:
     """Run the benchmark."""
-    parser = argparse.ArgumentParser(prog="make bench-log", description="How fast the ordered log is.")
-    parser.add_argument("--rounds", type=_positive, default=3, help="runs of each kind (default: 3)")
+    parser = command.make_parser("bench-log", "How fast the ordered log is.", "bench")
+    parser.add_argument("--rounds", type=command.positive, default=3, help="runs of each kind (default: 3)")
     parser.add_argument("--seconds", type=float, default=3.0, help="length of a run (default: 3)")
-    parser.add_argument("--output", type=Path, default=Path("build/bench"), help="where the chart goes")
-    options = parser.parse_args()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, frame: sys.exit(128 + number))
-    try:
-        return _measure(options.rounds, options.seconds, options.output)
-    except SynodError as error:
-        print(f"bench-log: {error}", file=sys.stderr)
-        return int(error.exit_status)
+    return command.run(parser, lambda options: _measure(options.rounds, options.seconds, options.output))
 
 
 def _measure(rounds: int, seconds: float, output: Path) -> int:
@@ -71,35 +63,18 @@ def _measure(rounds: int, seconds: float, output: Path) -> int:
                     seconds_without = look(system)
                     figures.add(measure, system.name, seconds_without)
                     _print_progress(number, rounds, measure, system.name, seconds_without)
-    _report(figures, systems, absence, output, time.monotonic() - begin)
+    print("", *figures.table(), "", _NOTES, sep="\n")
+    for system in systems:
+        print(f"{system.name} is driven {system.driven}.")
+    picture = chart.save(chart.dots(figures), output / "log.svg")
+    print(f"chart: {picture}; all of it took {time.monotonic() - begin:.0f} s")
+    print(figures.result({"etcd_absent": absence} if absence else {}), flush=True)
     return 0
 
 
 def _print_progress(number: int, rounds: int, measure: Measure, system: str, value: float) -> None:
     text = f"round {number + 1} of {rounds}: {measure.name:<13} {system:<6} {value:9.2f} {measure.unit}"
     print(text, flush=True)
-
-
-def _report(figures: Figures, systems: list[System], absence: str, output: Path, took: float) -> None:
-    """Print and draw what was seen."""
-    print()
-    for line in table(figures):
-        print(line)
-    print(f"\n{_NOTES}")
-    for system in systems:
-        print(f"{system.name} is driven {system.driven}.")
-    output.mkdir(parents=True, exist_ok=True)
-    picture = output / "log.svg"
-    picture.write_text(chart.render(figures), encoding="utf-8")
-    print(f"chart: {picture}; all of it took {took:.0f} s")
-    print(result(figures, {"etcd_absent": absence} if absence else {}), flush=True)
-
-
-def _positive(text: str) -> int:
-    number = int(text)
-    if number < 1:
-        raise argparse.ArgumentTypeError("at least 1")
-    return number
 
 
 if __name__ == "__main__":

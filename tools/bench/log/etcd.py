@@ -8,8 +8,9 @@ from typing import ClassVar, Final
 
 from bench.log import etcd_proposer
 from bench.log.figures import PEER
-from bench.log.hosts import NODES, Hosts
+from bench.log.hosts import Hosts
 from bench.log.system import System
+from harness.cluster import NODES
 from synod.lab import process
 
 PACKAGE: Final = "etcd-server"

@@ -14,11 +14,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from synod.base.errors import SynodError
+from harness.cluster import NODES, require_unused
 from synod.lab import cgroup, machine, network, remains, state
 from synod.lab.process import Identity, require_root
 
-NODES: Final = ("node1", "node2", "node3")
 _DISKS: Final = Path("/var/tmp")
 
 
@@ -69,9 +68,7 @@ class Hosts:
 def make_hosts(name: str) -> Iterator[Hosts]:
     """Make the machines, and remove them with all they run afterwards."""
     require_root()
-    if name in remains.labs() and name not in remains.orphans():
-        raise SynodError(f"another run of this benchmark has lab '{name}'; "
-                         f"else try: synodctl lab down --name {name}")
+    require_unused(name)
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir=_DISKS) as directory:
         remains.remove(name, Path(directory))
         lab = state.LabState(name=name, directory=directory, layers=(), nodes=NODES, on_reset="stay",

@@ -3,9 +3,9 @@
 
 from typing import ClassVar
 
-from bench.log.figures import OURS
-from bench.log.hosts import NODES
 from bench.log.system import System, agreed
+from harness.cluster import NODES
+from harness.results import OURS
 
 
 class Ours(System):

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import IO, Any, ClassVar, Final
 
-from bench.log.hosts import NODES, Hosts
+from bench.log.hosts import Hosts
+from harness.cluster import NODES
 from harness.witness import silence
 from synod.base.errors import SynodError, TimedOutError
 from synod.base.ids import NodeName

@@ -7,14 +7,12 @@ SIGTERM and Ctrl-C; what a SIGKILL leaves is removed by the next run.
 """
 
 import argparse
-import signal
 import sys
 import time
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final
 
-from bench.ordering import chart, idle
+from bench.ordering import idle, units
 from bench.ordering.figures import (
     CHAIN,
     FAN,
@@ -24,18 +22,13 @@ from bench.ordering.figures import (
     STANDING,
     SYSTEMS,
     Figures,
-    Idle,
-    Measure,
-    result,
-    table,
 )
-from bench.ordering.shapes import NODES, Shape, Unit, chain, fan
-from bench.ordering.testbed import ALONE, Testbed
-from synod.base.errors import SynodError
-from synod.lab.cluster import Lab
+from bench.ordering.shapes import Shape, Unit, chain, fan
+from bench.ordering.units import ALONE
+from harness import chart, command
+from harness.cluster import NODES, Cluster, boot
+from harness.results import Measure
 
-RELEASE: Final = "bookworm"
-_LAB: Final = "bor"
 _PAIR: Final = chain("pair", 2)
 _BASE: Final = Unit(name="base.service", node=NODES[0])
 _USER: Final = Unit(name="user.service", node=NODES[1], needs=(_BASE.name,), is_exclusive=False)
@@ -58,62 +51,40 @@ an exclusive unit passes. Runs alternate on one computer, whose processors the n
 
 def main() -> int:
     """Run the benchmark."""
-    parser = argparse.ArgumentParser(prog="make bench-ordering", description="What a dependency costs.")
-    parser.add_argument("--rounds", type=_positive, default=15, help="runs of each kind (default: 15)")
-    parser.add_argument("--deb", type=Path, required=True, help="package of Synod")
-    parser.add_argument("--output", type=Path, default=Path("build/bench"), help="where the chart goes")
-    options = parser.parse_args()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, frame: sys.exit(128 + number))
+    parser = command.make_parser("bench-ordering", "What a dependency costs.", "bench", release="bookworm")
+    parser.add_argument("--rounds", type=command.positive, default=15, help="runs of each (default: 15)")
+    return command.run(parser, _measure)
+
+
+def _measure(options: argparse.Namespace) -> int:
     begin, figures = time.monotonic(), Figures()
-    try:
-        with Lab(_LAB) as lab:
-            lab.up(nodes=len((*NODES, ALONE)), release=RELEASE, deb=options.deb)
-            testbed = Testbed(lab)
-            testbed.set_up()
-            testbed.install([unit for shape in SHAPES.values() for unit in shape.units])
-            testbed.write(ALONE, {unit.name: unit.alone() for unit in (_GATE, _GATED)})
-            for system in SYSTEMS:
-                testbed.start(system, _BASE)
-            for number in range(options.rounds):
-                _run_round(testbed, figures, f"round {number + 1} of {options.rounds}")
-            seen = idle.measure(testbed)
-    except SynodError as error:
-        print(f"bench-ordering: {error}", file=sys.stderr)
-        return int(error.exit_status)
-    _report(figures, seen, options.output, time.monotonic() - begin)
+    with boot("bor", len((*NODES, ALONE)), release=options.release, deb=options.deb) as cluster:
+        cluster.ask_sec, cluster.wait_sec = 60.0, 120.0  # an agent is busy for long with 1,000 new units
+        units.set_up(cluster, [unit for shape in SHAPES.values() for unit in shape.units])
+        cluster.write_units({unit.name: unit.alone() for unit in (_GATE, _GATED)}, [ALONE])
+        for system in SYSTEMS:
+            units.start(cluster, system, _BASE)
+        for number in range(options.rounds):
+            _run_round(cluster, figures, f"round {number + 1} of {options.rounds}")
+        seen = idle.measure(cluster)
+    print("", *figures.table(), "", *seen.lines(), _NOTES, sep="\n")
+    picture = chart.save(chart.dots(figures), options.output / "ordering.svg")
+    print(f"chart: {picture}; all of it took {time.monotonic() - begin:.0f} s")
+    print(figures.result(seen), flush=True)
     return 0
 
 
-def _run_round(testbed: Testbed, figures: Figures, title: str) -> None:
+def _run_round(cluster: Cluster, figures: Figures, title: str) -> None:
     """Start each shape once on either system."""
     for measure, shape in SHAPES.items():
         shapes = dict.fromkeys(SYSTEMS, shape)
         if measure is PROVIDER_UP:
             shapes[GATED] = Shape(units=(_GATED,))
         for system, started in shapes.items():
-            testbed.rest(system, started)
-            seconds = testbed.start(system, started.last)
+            units.stop(cluster, system, started)
+            seconds = units.start(cluster, system, started.last)
             figures.add(measure, system, seconds)
             print(f"{title}: {measure.name:<13} {system:<8} {1000 * seconds:8.1f} ms", flush=True)
-
-
-def _report(figures: Figures, seen: Idle, output: Path, took: float) -> None:
-    """Print and draw what was seen."""
-    print()
-    print(*table(figures), "", *seen.lines(), _NOTES, sep="\n")
-    output.mkdir(parents=True, exist_ok=True)
-    picture = output / "ordering.svg"
-    picture.write_text(chart.render(figures), encoding="utf-8")
-    print(f"chart: {picture}; all of it took {took:.0f} s")
-    print(result(figures, seen), flush=True)
-
-
-def _positive(text: str) -> int:
-    number = int(text)
-    if number < 1:
-        raise argparse.ArgumentTypeError("at least 1")
-    return number
 
 
 if __name__ == "__main__":

@@ -1,17 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What was measured, as a table for people and as one line of JSON for comparison. Pure.
+"""The measures of bench-ordering. A ratio is Synod's median divided by that of plain systemd."""
 
-A ratio is our median by that of plain systemd: 1 would be a dependency that costs nothing.
-"""
-
-import json
-import statistics
 from dataclasses import dataclass
 from typing import Final
 
-from harness.results import Series, rounded
+from harness.results import OURS, Comparison, Measure, last_line
 
-OURS: Final = "synod"
 PLAIN: Final = "systemd"
 """The same units on one node, with the same dependencies as keys of [Unit]."""
 SYSTEMS: Final = (PLAIN, OURS)
@@ -19,23 +13,13 @@ GATED: Final = "gated"
 """Plain systemd again, with a /bin/true where the gate would be: what is paid before any agent is asked."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Measure:
-    """A start that is measured several times."""
-
-    name: str
-    """As in the JSON line."""
-    text: str
-    goal: str
-    """What we promise of the ratio, for people."""
-
-
-PROVIDER_UP: Final = Measure(name="provider_up", text="a unit whose provider is up", goal="<= 1.3")
-STANDING: Final = Measure(name="standing", text="the same with Instances=all", goal="")
-PROVIDER_DOWN: Final = Measure(name="provider_down", text="a unit and its provider", goal="<= 2")
-CHAIN: Final = Measure(name="chain20", text="a chain of 20", goal="<= 2, max 5")
-FAN: Final = Measure(name="fan50", text="a unit that needs 50 others", goal="<= 2, max 5")
-MEASURES: Final = (PROVIDER_UP, STANDING, PROVIDER_DOWN, CHAIN, FAN)
+PROVIDER_UP: Final = Measure(
+    name="provider_up", text="a unit whose provider is up", unit="ms", goal="<= 1.3"
+)
+STANDING: Final = Measure(name="standing", text="the same with Instances=all", unit="ms")
+PROVIDER_DOWN: Final = Measure(name="provider_down", text="a unit and its provider", unit="ms", goal="<= 2")
+CHAIN: Final = Measure(name="chain20", text="a chain of 20", unit="ms", goal="<= 2, max 5")
+FAN: Final = Measure(name="fan50", text="a unit that needs 50 others", unit="ms", goal="<= 2, max 5")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,43 +49,26 @@ class Idle:
         ]
 
 
-class Figures(Series):
-    """What was measured."""
+class Figures(Comparison):
+    """The times of ``systemctl start``, recorded in seconds and shown in milliseconds."""
 
-    def ratio(self, measure: Measure) -> float | None:
-        """Return by how much our median is longer."""
-        return self.compare(measure, OURS, PLAIN)
+    title = "Dependencies over three nodes, and the same on one with plain systemd"
+    heading = "milliseconds until it is active"
+    measures = (PROVIDER_UP, STANDING, PROVIDER_DOWN, CHAIN, FAN)
+    systems = (PLAIN, GATED, OURS)
+    baseline, compared = PLAIN, (OURS, GATED)
 
+    @staticmethod
+    def show(seconds: float) -> str:
+        """Return milliseconds."""
+        return f"{1000 * seconds:.1f}"
 
-def table(figures: Figures) -> list[str]:
-    """Return the lines of the table."""
-    head = (f"{'milliseconds until it is active':<34} {'system':<8} {'runs':>4} {'median':>8} {'least':>8} "
-            f"{'most':>8}  {'ratio':>6}  goal")  # fmt: skip
-    lines = [head, "-" * len(head)]
-    for measure in MEASURES:
-        for system in (PLAIN, GATED, OURS):
-            values = [1000 * value for value in figures.of(measure, system)]
-            if values:
-                ratio = figures.compare(measure, system, PLAIN) if system != PLAIN else None
-                text, goal = measure.text if system == PLAIN else "", measure.goal if system == OURS else ""
-                shown = f"{ratio:.2f}" if ratio is not None else ""
-                line = (f"{text:<34} {system:<8} {len(values):>4} {statistics.median(values):>8.1f} "
-                        f"{min(values):>8.1f} {max(values):>8.1f}  {shown:>6}  {goal}")  # fmt: skip
-                lines.append(line.rstrip())
-    return lines
-
-
-def result(figures: Figures, idle: Idle) -> str:
-    """Return the last line: ratios, medians, and what idleness costs."""
-    ratios = {measure.name: rounded(figures.ratio(measure), 4) for measure in MEASURES}
-    flat: dict[str, int | float | None] = {
-        f"{name}_{system}_median_s": rounded(statistics.median(values), 4)
-        for (name, system), values in figures.values.items()
-    }
-    flat |= {
-        "idle_units": idle.units, "idle_reloads": idle.reloads,
-        "idle_cpu_percent": rounded(idle.cpu_percent, 4),
-        "idle_follower_cpu_percent": rounded(idle.follower_cpu_percent, 4),
-        "agent_kb_per_unit": rounded(idle.agent_kb, 4), "manager_kb_per_unit": rounded(idle.manager_kb, 4),
-    }  # fmt: skip
-    return json.dumps({"bench": "ordering", "ratios": ratios, "figures": flat})
+    def result(self, idle: Idle) -> str:
+        """Return the last line: ratios, medians, and the cost of idle units."""
+        flat = self.flat("{}_{}_median_s", 4) | {
+            "idle_units": idle.units, "idle_reloads": idle.reloads,
+            "idle_cpu_percent": round(idle.cpu_percent, 4),
+            "idle_follower_cpu_percent": round(idle.follower_cpu_percent, 4),
+            "agent_kb_per_unit": round(idle.agent_kb, 4), "manager_kb_per_unit": round(idle.manager_kb, 4),
+        }  # fmt: skip
+        return last_line("ordering", flat, self.ratios(self.measures, 4))

@@ -7,9 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from bench.ordering.figures import Idle
-from bench.ordering.shapes import NODES, Unit
-from bench.ordering.testbed import Testbed
-from harness.agent import wait_reported
+from bench.ordering.shapes import Unit
+from harness.cluster import NODES, Cluster
 from synod.base.errors import SynodError
 
 UNITS: Final = 1000
@@ -17,46 +16,34 @@ WATCH_SEC: Final = 30.0
 _REST_SEC: Final = 2.0
 _REST_SHARE: Final = 0.1
 """Of a processor: whoever uses less has read all that is new."""
-_MANAGER: Final = 1
 
 
-def measure(testbed: Testbed) -> Idle:
+def measure(cluster: Cluster) -> Idle:
     """Give the leader many units, for it has the most to do; look on while nothing is asked of anybody."""
-    status = testbed.ask("status")
+    status = cluster.request(NODES[0], "status")
     leader = status["leader"]
-    agents = {node: _agent(testbed, node) for node in NODES}
-    processes = (agents[leader], _process(testbed, leader, _MANAGER))
-    _settle(testbed, processes)
+    agents = {node: cluster.path(node, f"/proc/{cluster.agent(node)}") for node in NODES}
+    processes = (agents[leader], cluster.path(leader, "/proc/1"))
+    _settle(cluster, processes)
     before = [_memory_kb(process) for process in processes]
     units = [Unit(name=f"idle{number}.service", node=leader) for number in range(UNITS)]
-    testbed.write(leader, {unit.name: unit.annotated() for unit in units})
-    wait_reported(testbed.lab, [leader], (unit.name for unit in units))
-    _settle(testbed, processes)
+    cluster.place({unit.name: unit.annotated() for unit in units}, [leader])
+    _settle(cluster, processes)
     after = [_memory_kb(process) for process in processes]
-    reloads = _reloads(testbed, leader)
+    reloads = _reloads(cluster, leader)
     if not reloads:
         raise SynodError("the journal does not say when unit files were read")
     began = {node: _cpu_sec(agent) for node, agent in agents.items()}
     time.sleep(WATCH_SEC)
     percent = {node: 100 * (_cpu_sec(agent) - began[node]) / WATCH_SEC for node, agent in agents.items()}
-    if testbed.ask("status")["term"] != status["term"]:
+    if cluster.request(NODES[0], "status")["term"] != status["term"]:
         raise SynodError("there was an election while nothing was to happen")
     agent_kb, manager_kb = ((late - early) / UNITS for early, late in zip(before, after, strict=True))
     return Idle(units=UNITS, cpu_percent=percent.pop(leader), follower_cpu_percent=max(percent.values()),
-                reloads=_reloads(testbed, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
+                reloads=_reloads(cluster, leader) - reloads, agent_kb=agent_kb, manager_kb=manager_kb)
 
 
-def _agent(testbed: Testbed, node: str) -> Path:
-    said = testbed.run(node, "systemctl", "show", "--property=MainPID", "--value", "synod.service")
-    return _process(testbed, node, int(said))
-
-
-def _process(testbed: Testbed, node: str, pid: int) -> Path:
-    """Return the folder of a process, by its number on the node."""
-    return Path(f"/proc/{testbed.lab.pid(node)}/root/proc/{pid}")
-
-
-def _settle(testbed: Testbed, processes: tuple[Path, ...]) -> None:
+def _settle(cluster: Cluster, processes: tuple[Path, ...]) -> None:
     """Wait until all of them are idle."""
 
     def are_idle() -> bool:
@@ -64,7 +51,7 @@ def _settle(testbed: Testbed, processes: tuple[Path, ...]) -> None:
         time.sleep(_REST_SEC)
         return sum(map(_cpu_sec, processes)) - before < _REST_SHARE * _REST_SEC
 
-    testbed.wait(are_idle, "the leader has read its units")
+    cluster.wait(are_idle, "the leader has read its units")
 
 
 def _cpu_sec(process: Path) -> float:
@@ -78,6 +65,6 @@ def _memory_kb(process: Path) -> int:
     return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
 
 
-def _reloads(testbed: Testbed, node: str) -> int:
-    said = testbed.run(node, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
+def _reloads(cluster: Cluster, node: str) -> int:
+    said = cluster.ok(node, "journalctl", "--output=cat", "--no-pager", "--quiet", "_PID=1")
     return sum(line.startswith("Reloading") for line in said.splitlines())

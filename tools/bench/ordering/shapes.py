@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-NODES: Final = ("node1", "node2", "node3")
+from harness.cluster import NODES
 
 _TEXT: Final = """# SPDX-License-Identifier: LGPL-2.1-or-later
 [Unit]

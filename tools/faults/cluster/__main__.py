@@ -9,23 +9,24 @@ were good, 1 when one was not.
 
 import argparse
 import itertools
-import signal
+import shutil
 import sys
 import tempfile
 import time
 from pathlib import Path
 from typing import Final
 
-from bench.failover.system import APP, NODES, clock
+from bench.failover.system import APP
 from bench.failover.trial import read_replies
 from faults.cluster.kinds import DEB, KINDS, Kind, Then, others
 from faults.cluster.record import Run, result, table
 from faults.cluster.testbed import PAIR, Testbed
+from harness import command
+from harness.cluster import NODES, boot, clock
 from harness.load import busy
 from harness.witness import silence
 from harness.witness.stamps import overlaps
 from synod.base.errors import SynodError
-from synod.lab.cluster import Lab
 
 RUNS: Final = 104
 PLANNED_SEC: Final = 10.0
@@ -44,6 +45,15 @@ class Recorder:
         self._output = output
         self.runs: list[Run] = []
 
+    def record_all(self, kinds: list[Kind], count: int) -> None:
+        """Do ``count`` runs: the first half without a fence device, the second half with one."""
+        for is_fenced, half in ((False, count - count // 2), (True, count // 2)):
+            if is_fenced and half:
+                self._testbed.settle()
+                self._testbed.enable_fencing()
+            for kind in itertools.islice(itertools.cycle(kinds), half):
+                self.record(kind, is_fenced=is_fenced)
+
     def record(self, kind: Kind, *, is_fenced: bool) -> None:
         """Do one run."""
         testbed = self._testbed
@@ -54,8 +64,8 @@ class Recorder:
         begin = clock()
         wrong, home, away = "", "", bound + _SLACK_SEC
         try:
-            kind.inject(testbed, holder)
-            testbed.wait(lambda: self._is_over(kind, holder), f"{kind.text}: the pair is active",
+            kind.inject(testbed.cluster, holder)
+            testbed.cluster.wait(lambda: self._is_over(kind, holder), f"{kind.text}: the pair is active",
                        timeout=bound + _SLACK_SEC)
             now = testbed.newest(APP)
             home, away = now.node, max(0.0, now.since - begin / 1e6) if now.run != before.run else 0.0
@@ -77,7 +87,7 @@ class Recorder:
             testbed.let_stop_take(kind.stop_sec)
         if kind.leads is not None:
             holder = testbed.holder()
-            testbed.lead_from(*([holder] if kind.leads else others(holder)))
+            testbed.cluster.elect(*([holder] if kind.leads else others(holder)))
             testbed.settle()
 
     def _is_over(self, kind: Kind, holder: str) -> bool:
@@ -98,7 +108,7 @@ class Recorder:
 
     def _repair(self, kind: Kind) -> None:
         testbed = self._testbed
-        testbed.lab.heal()
+        testbed.cluster.lab.heal()
         testbed.settle()
         if kind.stop_sec:
             testbed.let_stop_take(0)
@@ -117,60 +127,37 @@ class Recorder:
 
 def main() -> int:
     """Run them."""
-    parser = argparse.ArgumentParser(prog="make faults", description="Recorded fault runs on real nodes.")
+    parser = command.make_parser("faults", "Recorded fault runs on real nodes.", "faults", release="trixie")
     parser.add_argument("--runs", type=int, default=RUNS, help=f"how many (default: {RUNS})")
     parser.add_argument("--kinds", default="", help="only these, by name and separated by commas")
     parser.add_argument("--load", type=int, default=0, help="busy loops beside the nodes (default: 0)")
-    parser.add_argument("--release", default="trixie", help="of the nodes (default: trixie)")
-    parser.add_argument("--deb", type=Path, required=True, help="package of Synod")
-    parser.add_argument("--output", type=Path, default=Path("build/faults"), help="where the record goes")
-    options = parser.parse_args()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, frame: sys.exit(128 + number))
-    names = [kind.name for kind in KINDS]
-    wanted = options.kinds.split(",") if options.kinds else names
-    for name in wanted:
-        if name not in names:
-            parser.error(f"no kind '{name}'; there are {', '.join(names)}")
-    kinds = [kind for kind in KINDS if kind.name in wanted and kind.release in ("", options.release)]
-    try:
-        with busy(options.load):
-            return _record(kinds, options.runs, options.release, options.deb, options.output)
-    except SynodError as error:
-        print(f"faults: {error}", file=sys.stderr)
-        return int(error.exit_status)
+    return command.run(parser, _record)
 
 
-def _record(kinds: list[Kind], runs: int, release: str, deb: Path, output: Path) -> int:
-    begin = time.monotonic()
-    output.mkdir(parents=True, exist_ok=True)
-    record = output / "runs.jsonl"
+def _record(options: argparse.Namespace) -> int:
+    kinds = [
+        one for one in command.select(KINDS, options.kinds, "kind") if one.release in ("", options.release)
+    ]
+    begin, record = time.monotonic(), options.output / "runs.jsonl"
     record.unlink(missing_ok=True)
-    with Lab(Testbed.lab_name) as lab, tempfile.TemporaryDirectory(prefix="synod-faults-") as scratch:
-        lab.up(nodes=len(NODES), release=release, deb=deb, on_reset="boot")
-        testbed, replies = Testbed(lab), Path(scratch, "replies")
-        replies.touch()
-        testbed.put(deb, DEB)
+    with (
+        busy(options.load),
+        boot(Testbed.lab_name, release=options.release, deb=options.deb, on_reset="boot") as cluster,
+        tempfile.TemporaryDirectory(prefix="synod-faults-") as scratch,
+    ):
+        testbed, replies = Testbed(cluster), Path(scratch, "replies")
+        for node in NODES:
+            shutil.copy(options.deb, cluster.path(node, DEB))
         recorder = Recorder(testbed, replies, record)
         try:
             testbed.set_up()
-            testbed.start_client(replies)
-            for is_fenced, half in ((False, runs - runs // 2), (True, runs // 2)):
-                if is_fenced and half:
-                    testbed.settle()
-                    testbed.enable_fencing()
-                for kind in itertools.islice(itertools.cycle(kinds), half):
-                    recorder.record(kind, is_fenced=is_fenced)
+            with testbed.start_client(replies):
+                recorder.record_all(kinds, options.runs)
         finally:
-            testbed.stop_client()
-            _report(recorder.runs, record, time.monotonic() - begin)
+            print(*table(recorder.runs), sep="\n")
+            print(f"record: {record}; all of it took {time.monotonic() - begin:.0f} s")
+            print(result(recorder.runs), flush=True)
     return 0 if recorder.runs and all(run.is_good for run in recorder.runs) else 1
-
-
-def _report(runs: list[Run], record: Path, took: float) -> None:
-    print(*table(runs), sep="\n")
-    print(f"record: {record}; all of it took {took:.0f} s")
-    print(result(runs), flush=True)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What can happen to a cluster, one function each: it returns when nothing more is to come.
+"""The faults of ``make faults``, one function each; it returns when the fault is complete.
 
-``HOLDER`` has the pair when the fault begins. What is undone at the end of a run is the recorder's business.
+``holder`` is the node that runs the pair when the fault begins. The recorder repairs the cluster afterwards.
 """
 
 import subprocess
@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from bench.failover.system import APP, DB, NODES
-from faults.cluster.testbed import Testbed
+from bench.failover.system import APP, DB
+from harness.cluster import NODES, Cluster
 from synod.base.errors import SynodError
 from synod.lab import machine
 
@@ -41,7 +41,7 @@ class Kind:
 
     name: str
     text: str
-    inject: Callable[[Testbed, str], None]
+    inject: Callable[[Cluster, str], None]
     then: Then
     leads: bool | None = None
     """Whether the holder leads when it happens; None: as it comes."""
@@ -70,122 +70,119 @@ def others(node: str) -> list[str]:
     return [name for name in NODES if name != node]
 
 
-def lose_holder(testbed: Testbed, holder: str) -> None:
+def lose_holder(cluster: Cluster, holder: str) -> None:
     """Cut the power of the holder."""
-    testbed.lab.kill(holder)
+    cluster.lab.kill(holder)
 
 
-def lose_leader(testbed: Testbed, holder: str) -> None:
+def lose_leader(cluster: Cluster, holder: str) -> None:
     """Cut the power of the leader, which is another node."""
     del holder
-    testbed.lab.kill(testbed.leader())
+    cluster.lab.kill(cluster.leader())
 
 
-def cut_one_link(testbed: Testbed, holder: str) -> None:
+def cut_one_link(cluster: Cluster, holder: str) -> None:
     """Cut the holder from one of the others, for longer than a lease."""
-    testbed.lab.cut(holder, others(holder)[0])
+    cluster.lab.cut(holder, others(holder)[0])
     time.sleep(7)
 
 
-def cut_leader_link(testbed: Testbed, holder: str) -> None:
+def cut_leader_link(cluster: Cluster, holder: str) -> None:
     """Cut the holder from the leader, for longer than a lease."""
-    testbed.lab.cut(holder, testbed.leader())
+    cluster.lab.cut(holder, cluster.leader())
     time.sleep(7)
 
 
-def cut_all_links(testbed: Testbed, holder: str) -> None:
+def cut_all_links(cluster: Cluster, holder: str) -> None:
     """Cut the holder from both others."""
     for other in others(holder):
-        testbed.lab.cut(holder, other)
+        cluster.lab.cut(holder, other)
 
 
-def cut_outgoing(testbed: Testbed, holder: str) -> None:
+def cut_outgoing(cluster: Cluster, holder: str) -> None:
     """Let nobody hear the holder, which hears everybody."""
     for other in others(holder):
-        testbed.lab.cut(holder, other, one_way=True)
+        cluster.lab.cut(holder, other, one_way=True)
 
 
-def cut_incoming(testbed: Testbed, holder: str) -> None:
+def cut_incoming(cluster: Cluster, holder: str) -> None:
     """Let the holder hear nobody, while everybody hears it."""
     for other in others(holder):
-        testbed.lab.cut(other, holder, one_way=True)
+        cluster.lab.cut(other, holder, one_way=True)
 
 
-def freeze_agent(testbed: Testbed, holder: str) -> None:
-    """Stop the holder's agent with SIGSTOP, until its watchdog, the fuse or a fence device has acted."""
-    testbed.run(holder, "systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", "synod.service")
+def freeze_agent(cluster: Cluster, holder: str) -> None:
+    """Stop the holder's agent with SIGSTOP, until systemd, the watchdog or a fence device reacts."""
+    cluster.kill_agent(holder, "-STOP")
     time.sleep(12)
 
 
-def kill_agent(testbed: Testbed, holder: str) -> None:
+def kill_agent(cluster: Cluster, holder: str) -> None:
     """Kill the holder's agent."""
-    testbed.run(holder, "systemctl", "kill", "--kill-whom=main", "--signal=SIGKILL", "synod.service")
+    cluster.kill_agent(holder)
     time.sleep(4)
 
 
-def kill_agents(testbed: Testbed, holder: str) -> None:
+def kill_agents(cluster: Cluster, holder: str) -> None:
     """Kill all agents at once."""
     del holder
-    testbed.run_everywhere("systemctl", "kill", "--kill-whom=main", "--signal=SIGKILL", "synod.service")
+    cluster.everywhere("systemctl", "kill", "--kill-whom=main", "--signal=SIGKILL", "synod.service")
     time.sleep(7)
 
 
-def hog(testbed: Testbed, holder: str) -> None:
+def hog(cluster: Cluster, holder: str) -> None:
     """Keep every processor busy on all nodes."""
     del holder
     loop = f"for i in $(seq {_HOGS}); do timeout {_HOG_SEC} sh -c 'while :; do :; done' & done; wait"
-    hogs = [testbed.lab.popen(node, ["sh", "-c", loop]) for node in NODES]
+    hogs = [cluster.lab.popen(node, ["sh", "-c", loop]) for node in NODES]
     for process in hogs:
         process.wait(timeout=_COMMAND_SEC)
 
 
-def start_three_times(testbed: Testbed, holder: str) -> None:
+def start_three_times(cluster: Cluster, holder: str) -> None:
     """Stop the pair, then start it on three nodes at the same time."""
-    testbed.run(holder, "synodctl", "stop", "--wait", DB)
-    starts = [testbed.lab.popen(node, ["systemctl", "start", APP]) for node in NODES]
+    cluster.ok(holder, "synodctl", "stop", "--wait", DB)
+    starts = [cluster.lab.popen(node, ["systemctl", "start", APP]) for node in NODES]
     statuses = [start.wait(timeout=_COMMAND_SEC) for start in starts]
     if statuses != [0, 0, 0]:
         raise SynodError(f"systemctl start ended with {statuses}")
 
 
-def power_off(testbed: Testbed, holder: str) -> None:
+def power_off(cluster: Cluster, holder: str) -> None:
     """Switch the holder off in order."""
-    _shut_down(testbed, holder, "poweroff")
-    testbed.wait(lambda: not testbed.lab.is_on(holder), "the holder is off", timeout=_COMMAND_SEC)
+    _shut_down(cluster, holder, "poweroff")
+    cluster.wait(lambda: not cluster.lab.is_on(holder), "the holder is off", timeout=_COMMAND_SEC)
 
 
-def reboot(testbed: Testbed, holder: str) -> None:
+def reboot(cluster: Cluster, holder: str) -> None:
     """Restart the holder in order."""
-    before = testbed.lab.pid(holder)
-    _shut_down(testbed, holder, "reboot")
-    testbed.wait(lambda: machine.leader(testbed.lab.name, holder) not in (None, before),
+    before = cluster.lab.pid(holder)
+    _shut_down(cluster, holder, "reboot")
+    cluster.wait(lambda: machine.leader(cluster.lab.name, holder) not in (None, before),
                "the holder is on again", timeout=_COMMAND_SEC)
 
 
-def soft_reboot(testbed: Testbed, holder: str) -> None:
+def soft_reboot(cluster: Cluster, holder: str) -> None:
     """Restart the holder's user space."""
-    _shut_down(testbed, holder, "soft-reboot")
+    _shut_down(cluster, holder, "soft-reboot")
 
 
-def _shut_down(testbed: Testbed, node: str, verb: str) -> None:
-    process = testbed.lab.popen(node, ["systemctl", verb], stderr=subprocess.DEVNULL)
+def _shut_down(cluster: Cluster, node: str, verb: str) -> None:
+    process = cluster.lab.popen(node, ["systemctl", verb], stderr=subprocess.DEVNULL)
     process.wait(timeout=_COMMAND_SEC)  # it may die with its node: the status says nothing
 
 
-def lose_all(testbed: Testbed, holder: str) -> None:
+def lose_all(cluster: Cluster, holder: str) -> None:
     """Cut the power of all nodes, and give it back."""
     del holder
     for node in NODES:
-        testbed.lab.kill(node)
-    for node in NODES:
-        testbed.lab.boot(node, wait=False)
-    for node in NODES:
-        testbed.lab.wait_booted(node)
+        cluster.lab.kill(node)
+    cluster.power_on()
 
 
-def upgrade(testbed: Testbed, holder: str) -> None:
+def upgrade(cluster: Cluster, holder: str) -> None:
     """Install the package again on the holder."""
-    testbed.run(holder, "dpkg", "--install", DEB, timeout=_COMMAND_SEC)
+    cluster.ok(holder, "dpkg", "--install", DEB, timeout=_COMMAND_SEC)
     time.sleep(3)
 
 

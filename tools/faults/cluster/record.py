@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the runs showed: a line of JSON for each, a table for people, one JSON object at the end. Pure."""
+"""The record of ``make faults``: a line of JSON per run, the table, and the last line. Pure."""
 
 import json
 import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from typing import Final
+
+from harness import results
 
 _FIGURES: Final = ("power", "power-both")
 
@@ -43,18 +45,24 @@ class Run:
 
 def table(runs: Sequence[Run]) -> list[str]:
     """Return the lines of the table: medians and maxima in seconds, by kind."""
-    head = (f"{'what happened':<40} {'fence':<5} {'runs':>4} {'away':>7} {'max':>7} {'bound':>7}"
-            f" {'address':>8} {'max':>7}")
-    lines = [head, "-" * len(head)]
+    rows = []
     for name, is_fenced in dict.fromkeys((run.kind, run.is_fenced) for run in runs):
         group = [run for run in runs if (run.kind, run.is_fenced) == (name, is_fenced)]
         away = [run.away_sec for run in group]
         address = [run.address_sec for run in group if run.address_sec is not None]
-        shown = f"{statistics.median(address):>8.3f} {max(address):>7.3f}" if address else ""
-        lines.append(f"{group[0].text:<40} {'yes' if is_fenced else 'no':<5} {len(group):>4} "
-                     f"{statistics.median(away):>7.3f} {max(away):>7.3f} "
-                     f"{max(run.bound_sec for run in group):>7.2f} {shown}")
-    return lines
+        rows.append((group[0].text, "yes" if is_fenced else "no", len(group), *results.median_and_max(away),
+                     max(run.bound_sec for run in group), *results.median_and_max(address)))
+    columns = (
+        "what happened",
+        "fence",
+        "runs:d",
+        "away:.3f",
+        "max:.3f",
+        "bound:.2f",
+        "address:.3f",
+        "max:.3f",
+    )
+    return results.table(columns, rows)
 
 
 def result(runs: Sequence[Run]) -> str:
@@ -73,7 +81,7 @@ def result(runs: Sequence[Run]) -> str:
                 figures[f"{name}_max_s"] = round(max(away), 3)
     nearest = max((run.away_sec / run.bound_sec for run in runs if run.bound_sec), default=0.0)
     ratios = {"worst_of_bound": round(nearest, 3)}
-    return json.dumps({"bench": "faults", "ratios": ratios, "figures": figures})
+    return results.last_line("faults", figures, ratios)
 
 
 def _away(runs: Iterable[Run], kind: str, *, is_fenced: bool) -> list[float]:

@@ -9,10 +9,8 @@ when all runs were good, 1 when one was not. The same seed has the same faults, 
 
 import argparse
 import secrets
-import signal
 import sys
 import time
-from pathlib import Path
 from typing import Final
 
 from faults.log.engines import Embedded, Etcd
@@ -20,7 +18,7 @@ from faults.log.kinds import KINDS
 from faults.log.members import start_members
 from faults.log.record import Run, result, table
 from faults.log.recorder import Recorder, drawn
-from synod.base.errors import SynodError
+from harness import command
 
 RUNS: Final = 5 * len(KINDS)
 ENGINES: Final = {engine.name: engine for engine in (Embedded, Etcd)}
@@ -28,36 +26,27 @@ ENGINES: Final = {engine.name: engine for engine in (Embedded, Etcd)}
 
 def main() -> int:
     """Run them."""
-    parser = argparse.ArgumentParser(prog="make faults-log", description="Faults under the ordered log.")
+    parser = command.make_parser("faults-log", "Faults under the ordered log.", "faults-log")
     parser.add_argument("--runs", type=int, default=RUNS, help=f"how many (default: {RUNS})")
     parser.add_argument("--kinds", default="", help="only these, by name and separated by commas")
     parser.add_argument("--engine", choices=[*ENGINES], action="append", help="only this one")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(10**6), help="of the faults")
-    parser.add_argument("--output", type=Path, default=Path("build/faults-log"), help="of the record")
-    options = parser.parse_args()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, frame: sys.exit(128 + number))
-    names = [kind.name for kind in KINDS]
-    wanted = options.kinds.split(",") if options.kinds else names
-    for name in wanted:
-        if name not in names:
-            parser.error(f"no kind '{name}'; there are {', '.join(names)}")
+    return command.run(parser, _record)
+
+
+def _record(options: argparse.Namespace) -> int:
+    kinds = command.select(KINDS, options.kinds, "kind")
     print(f"seed {options.seed}", flush=True)
     begin, runs = time.monotonic(), list[Run]()
-    options.output.mkdir(parents=True, exist_ok=True)
     for old in options.output.glob("*.jsonl"):
         old.unlink()
     try:
         for engine in options.engine or ENGINES:
             with start_members(ENGINES[engine]) as members:
                 recorder = Recorder(members, options.output)
-                kinds = [kind for kind in KINDS if kind.name in wanted]
                 for kind, rng in drawn(options.seed, options.runs, kinds):
                     runs.append(recorder.record(kind, rng))
-                    _tell(runs[-1])
-    except SynodError as error:
-        print(f"faults-log: {error}", file=sys.stderr)
-        return int(error.exit_status)
+                    _print_progress(runs[-1])
     finally:
         print(*table(runs), sep="\n")
         print(f"record: {options.output}; all of it took {time.monotonic() - begin:.0f} s")
@@ -65,7 +54,7 @@ def main() -> int:
     return 0 if runs and all(run.is_good for run in runs) else 1
 
 
-def _tell(run: Run) -> None:
+def _print_progress(run: Run) -> None:
     still = "no answer afterwards" if run.still_sec is None else f"still for {run.still_sec:.3f} s"
     print(f"{run.number:>4} {run.text:<34} {run.engine:<8} {run.node} {run.operations:>5} calls, {still}"
           f"{'' if run.is_good else '  BAD'}", flush=True)

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from bench.log import etcd
-from bench.log.hosts import NODES, Hosts
+from bench.log.hosts import Hosts
 from bench.log.system import agreed
 from faults.log.members import Members
+from harness.cluster import NODES
 
 _SERVER: Final = Path("/usr/bin/etcd")
 _FAILED: Final = b"The log cannot be written"

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from bench.log.hosts import NODES
 from faults.log.members import Members
+from harness.cluster import NODES
 
 _SHORT_SEC: Final = (0.0, 1.0)
 """From the loss of a member to its return: sometimes before anybody else could lead."""

@@ -15,11 +15,12 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
-from bench.log.hosts import NODES, Hosts, make_hosts
+from bench.log.hosts import Hosts, make_hosts
 from bench.log.system import System
 from faults.log import disk
 from faults.log.disk import Disk
 from faults.log.histories import Sum, collect
+from harness.cluster import NODES
 from synod.base.errors import TimedOutError
 from synod.lab import remains
 from synod.lab.process import wait_until

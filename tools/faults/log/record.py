@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the runs showed: a line of JSON for each, a table for people, one JSON object at the end. Pure."""
+"""The record of ``make faults-log``: a line of JSON per run, the table, and the last line. Pure."""
 
 import json
 import statistics
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 
+from harness import results
 from harness.witness import silence
 from synod.sim.core.history import Operation
 
@@ -47,17 +48,15 @@ def longest_gap(operations: Iterable[Operation], begin: int) -> float | None:
 
 def table(runs: Sequence[Run]) -> list[str]:
     """Return the lines of the table, by engine and kind; seconds are medians and maxima."""
-    head = (f"{'what happened':<34} {'engine':<8} {'runs':>4} {'bad':>4} {'calls':>7} {'unknown':>7}"
-            f" {'still':>7} {'max':>7}")
-    lines = [head, "-" * len(head)]
+    rows = []
     for engine, kind in dict.fromkeys((run.engine, run.kind) for run in runs):
         group = [run for run in runs if (run.engine, run.kind) == (engine, kind)]
         still = [run.still_sec for run in group if run.still_sec is not None]
-        shown = f"{statistics.median(still):>7.3f} {max(still):>7.3f}" if still else ""
         bad, calls = sum(not run.is_good for run in group), sum(run.operations for run in group)
-        lines.append(f"{group[0].text:<34} {engine:<8} {len(group):>4} {bad:>4} {calls:>7}"
-                     f" {sum(run.unknown for run in group):>7} {shown}".rstrip())
-    return lines
+        rows.append((group[0].text, engine, len(group), bad, calls, sum(run.unknown for run in group),
+                     *results.median_and_max(still)))
+    columns = ("what happened", "engine", "runs:d", "bad:d", "calls:d", "unknown:d", "still:.3f", "max:.3f")
+    return results.table(columns, rows)
 
 
 def result(runs: Sequence[Run]) -> str:
@@ -73,4 +72,4 @@ def result(runs: Sequence[Run]) -> str:
         if still:
             figures[f"still_{engine}_median_s"] = round(statistics.median(still), 3)
             figures[f"still_{engine}_max_s"] = max(still)
-    return json.dumps({"bench": "faults-log", "figures": figures})
+    return results.last_line("faults-log", figures)

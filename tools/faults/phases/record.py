@@ -1,15 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the matrix showed: a line of JSON for each cell, a table for people, one JSON object. Pure."""
+"""The record of ``make faults-phases``: a line of JSON per cell, the table, the last line. Pure."""
 
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
 
 from faults.phases.cells import PHASES, Fault, Phase
 from faults.phases.checks import Outcome, complaints
-
-_WIDTHS: Final = (46, 11)
+from harness import results
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,17 +45,12 @@ def cells_of(fault: Fault, outcomes: Mapping[Phase, Outcome]) -> list[Cell]:
     return [Cell(fault=fault, phase=phase, outcome=outcome) for phase, outcome in outcomes.items()]
 
 
-def head() -> str:
-    """Return the heading of the table."""
-    first, width = _WIDTHS
-    names = "".join(phase.name.rjust(width) for phase in PHASES)
-    return "seconds until the last answer".ljust(first) + names
-
-
-def row(cells: Sequence[Cell]) -> str:
-    """Return the table's line of one fault: the time of the slowest answer, or that something is wrong."""
-    first, width = _WIDTHS
-    return cells[0].fault.text.ljust(first) + "".join(_word(cell).rjust(width) for cell in cells)
+def table(cells: Sequence[Cell]) -> list[str]:
+    """Return the table: a row per fault, a column per phase, with the time of the slowest answer."""
+    found = {(cell.fault, cell.phase): _word(cell) for cell in cells}
+    faults = dict.fromkeys(cell.fault for cell in cells)
+    rows = [(fault.text, *(found.get((fault, phase)) for phase in PHASES)) for fault in faults]
+    return results.table(("seconds until the last answer", *(f"{phase.name}:s" for phase in PHASES)), rows)
 
 
 def _word(cell: Cell) -> str:
@@ -71,4 +64,4 @@ def result(cells: Sequence[Cell]) -> str:
     times = [cell.slowest_sec for cell in cells if cell.slowest_sec is not None]
     figures = {"cells": len(cells), "wrong": sum(bool(cell.wrong) for cell in cells),
                "slowest_answer_s": round(max(times, default=0.0), 1)}  # fmt: skip
-    return json.dumps({"bench": "faults-phases", "figures": figures})
+    return results.last_line("faults-phases", figures)

@@ -1,25 +1,23 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Plays one fault on three real nodes, in all phases at once, and writes down what was seen.
+"""Injects one fault on three real nodes, in all phases at once, and records the outcome of each phase.
 
-Decides when to look, not what ought to be seen. The order of starts and stops is what PID 1 of each node
-wrote, on the one clock of all nodes; it is read from the nodes' disks.
+checks.py decides whether an outcome is right. The order of starts and stops comes from the messages of PID 1
+on the nodes' disks; all nodes share one clock.
 """
 
 import subprocess
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from faults.phases import cells
 from faults.phases.cells import ALL, DB, HOMES, LATE, NODES, OTHER, PHASES, RETURNING, STOPPING
 from faults.phases.checks import DOWN, STARTING, STOPPING_NOW, UP, Answer, Outcome, Step, stall_sec
-from harness import agent
+from harness.cluster import Cluster, at_once
 from harness.witness import journal
-from synod.base.errors import SynodError, TimedOutError
+from synod.base.errors import SynodError
 from synod.lab import process
-from synod.lab.cluster import Lab
 
 Roles = dict[cells.Phase, tuple[str, ...]]
 Typed = dict[cells.Phase, list[Future[Answer]]]
@@ -32,14 +30,11 @@ _STATES: Final = {
 _TEMPLATES: Final = tuple(f"synod-{name}@*" for name in ("gate", "await", "hold", "mirror", "bound"))
 _ANSWER_SEC: Final = 60.0
 """When a command is given up: longer than any answer may take."""
-_COMMAND_SEC: Final = 30.0
-_SETTLE_SEC: Final = 60.0
 _CHANGE_SEC: Final = 20.0
 """How long is waited for what ought to run."""
 _REST_SEC: Final = 0.5
 """How long that has to last."""
 _POLL_SEC: Final = 0.1
-_ELECTIONS: Final = 20
 _STALL_SEC: Final = 1.0
 """Half of what a lease may go without renewal before units stop; an election may take the other half."""
 _TRIES: Final = 3
@@ -52,32 +47,23 @@ class _MissedError(SynodError):
 class Runner:
     """A cluster to which things happen."""
 
-    def __init__(self, lab: Lab) -> None:
-        self._lab = lab
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
         self._pool = ThreadPoolExecutor(4 * len(PHASES))
         self._injected_at = 0.0
         self._losses: list[tuple[cells.Phase, Step]] = []
 
     def install(self) -> None:
         """Let the nodes, which are a cluster, know the units."""
-        files = cells.unit_files()
-
-        def write(node: str) -> None:
-            place = Path(f"/proc/{self._lab.pid(node)}/root/etc/systemd/system")
-            for name, text in files.items():
-                (place / name).write_text(text, encoding="utf-8")
-            self._run(node, "systemctl", "daemon-reload")
-
-        list(self._pool.map(write, NODES))
-        self._wait(lambda: all(map(self._is_known, files)), "the cluster knows all units")
+        self._cluster.place(cells.unit_files())
 
     def clear(self) -> None:
         """Stop all units, and remove their files."""
         for unit in UNITS:
-            self._ask("stop", unit=unit)
+            self._cluster.request(OTHER, "stop", unit=unit)
         self._running(dict.fromkeys(PHASES, ()))
         script = 'cd /etc/systemd/system && rm "$@" && systemctl daemon-reload'
-        list(self._pool.map(lambda node: self._run(node, "sh", "-c", script, "sh", *UNITS), NODES))
+        self._cluster.everywhere("sh", "-c", script, "sh", *UNITS)
 
     def run(self, fault: cells.Fault) -> dict[cells.Phase, Outcome]:
         """Let a fault happen, repair it, and return what came of every phase.
@@ -110,7 +96,7 @@ class Runner:
         after = self._running({phase: phase.after for phase in PHASES})
         seen_at.append(self._invocations())
         left, stopped, steps = self._left(), self._stopped(), self._steps(since)
-        self._run(OTHER, "systemctl", "start", STOPPING.unit(DB))
+        self._cluster.ok(OTHER, "systemctl", "start", STOPPING.unit(DB))
         revived = self._running(dict.fromkeys(PHASES, ALL))
         return {
             phase: Outcome(
@@ -129,27 +115,19 @@ class Runner:
 
     def journal_text(self, node: str) -> str:
         """Return all that a node's journal has since the commands of the last fault were typed."""
-        place = journal.directory(self._lab.state, node)
-        argv = ("journalctl", f"--directory={place}", "--output=short-precise", "--no-pager", "--quiet",
-                f"--since=@{int(self._injected_at) - cells.START_SEC}")  # fmt: skip
-        return process.run(argv, timeout=_COMMAND_SEC, what=f"read the journal of {node}")
+        since = int((self._injected_at - cells.START_SEC) * 1e6)
+        return self._cluster.read_journal(node, journal.text_command, since)
 
     # Before
 
     def _prepare(self, leader: str) -> None:
         """Bring every phase to where it begins, under a leader."""
-        self._wait(self._is_settled, "all nodes take part")
+        self._cluster.settle()
         for unit in (phase.unit(role) for phase in PHASES if not phase.is_up for role in ALL):
-            self._ask("stop", unit=unit)
-        self._run(OTHER, "systemctl", "start", *(phase.unit(role) for phase in PHASES if phase.is_up
+            self._cluster.request(OTHER, "stop", unit=unit)
+        self._cluster.ok(OTHER, "systemctl", "start", *(phase.unit(role) for phase in PHASES if phase.is_up
                                                  for role in (cells.WEB, cells.BOUND)))  # fmt: skip
-        for _ in range(_ELECTIONS):
-            if leader in ("", self._leader()):
-                break
-            self._kill_agent(self._leader())
-            self._wait(self._is_settled, "all nodes take part")
-        else:
-            raise SynodError(f"leadership does not come to {leader}")
+        self._cluster.elect(*([leader] if leader else NODES))
         wanted = {phase: ALL if phase.is_up else () for phase in PHASES}
         if self._running(wanted) != wanted:
             raise SynodError("the units are not where the phases begin")
@@ -157,7 +135,7 @@ class Runner:
     def _issue_commands(self) -> Typed:
         """Type all commands but the late ones; return when each phase has come to its moment."""
         typed = {RETURNING: self._type(RETURNING)}
-        self._wait(lambda: self._is_at_its_moment(RETURNING), "the restarted provider starts again")
+        self._cluster.wait(lambda: self._is_at_its_moment(RETURNING), "the provider starts again", 60)
         others = [phase for phase in PHASES if phase not in (RETURNING, LATE)]
         typed |= {phase: self._type(phase) for phase in others}
         timed = [phase for phase in (*others, RETURNING) if phase.moment[0]]
@@ -177,7 +155,9 @@ class Runner:
 
     def _answer(self, node: str, verb: str, units: Iterable[str]) -> Answer:
         begun, status = time.time(), None
-        with self._lab.popen(node, ["systemctl", verb, *units], stderr=subprocess.DEVNULL) as command:
+        with self._cluster.lab.popen(
+            node, ["systemctl", verb, *units], stderr=subprocess.DEVNULL
+        ) as command:
             try:
                 status = command.wait(timeout=_ANSWER_SEC)
             except subprocess.TimeoutExpired:
@@ -191,23 +171,19 @@ class Runner:
     def _inject(self, fault: cells.Fault) -> None:
         self._losses.clear()
         self._injected_at = time.time()
-        list(self._pool.map(self._kill_agent, fault.kills))
+        at_once(self._cluster.kill_agent, fault.kills)
         if fault.powers_off:
-            self._lab.kill(fault.powers_off)
+            self._cluster.lab.kill(fault.powers_off)
             now = time.time()
             self._losses += [(phase, Step(when=now, role=role, state=DOWN)) for phase, role in UNITS.values()
                              if HOMES[role] == fault.powers_off]  # fmt: skip
         for source, target in fault.cuts:
-            self._lab.cut(source, target, one_way=True)
+            self._cluster.lab.cut(source, target, one_way=True)
 
     def _repair(self) -> None:
-        self._lab.heal()
-        for node in NODES:
-            self._lab.boot(node)
-        self._wait(self._is_settled, "all nodes take part again")
-
-    def _kill_agent(self, node: str) -> None:
-        self._run(node, "systemctl", "kill", "--kill-whom=main", "--signal=KILL", "synod.service")
+        self._cluster.lab.heal()
+        self._cluster.power_on()
+        self._cluster.settle()
 
     # What is seen
 
@@ -228,12 +204,12 @@ class Runner:
         """Return state and invocation of every unit whose node is on."""
         found: dict[str, tuple[str, str]] = {}
         for node in dict.fromkeys(HOMES.values()):
-            if self._lab.is_on(node):
+            if self._cluster.lab.is_on(node):
                 found |= self._show(node, [unit for unit, (_, role) in UNITS.items() if HOMES[role] == node])
         return found
 
     def _show(self, node: str, units: list[str]) -> dict[str, tuple[str, str]]:
-        shown = self._run(node, "systemctl", "show", "--property=Id,ActiveState,InvocationID", *units)
+        shown = self._cluster.ok(node, "systemctl", "show", "--property=Id,ActiveState,InvocationID", *units)
         rows = [dict(line.split("=", 1) for line in text.splitlines()) for text in shown.split("\n\n")]
         return {row["Id"]: (row["ActiveState"], row.get("InvocationID", "")) for row in rows}
 
@@ -249,8 +225,10 @@ class Runner:
         return found
 
     def _leftovers(self, node: str) -> list[str]:
-        jobs = self._run(node, "systemctl", "list-jobs", "--no-legend").splitlines()
-        ours = self._run(node, "systemctl", "list-units", "--all", "--plain", "--no-legend", *_TEMPLATES)
+        jobs = self._cluster.ok(node, "systemctl", "list-jobs", "--no-legend").splitlines()
+        ours = self._cluster.ok(
+            node, "systemctl", "list-units", "--all", "--plain", "--no-legend", *_TEMPLATES
+        )
         rows = [line.split() for line in ours.splitlines()]
         waiters = [f"{row[0]} is {row[2]}" for row in rows if row[2].endswith("ing")]
         holds = [row[0] for row in rows if row[0].startswith("synod-hold@") and row[2] == "active"]
@@ -259,7 +237,9 @@ class Runner:
         return [*jobs, *waiters, *(f"the hold of {unit}" for unit in held if shown[unit][0] != "active")]
 
     def _stopped(self) -> list[str]:
-        return [row["unit"] for row in self._ask("list-units") if row["desired"] == "stopped"]
+        return [
+            row["unit"] for row in self._cluster.request(OTHER, "list-units") if row["desired"] == "stopped"
+        ]
 
     def _steps(self, since: float) -> dict[cells.Phase, list[Step]]:
         """Return what PID 1 did to the units where they belong, and what a power loss did."""
@@ -268,42 +248,12 @@ class Runner:
             found[phase].append(step)
         matches = ("_PID=1", *(f"UNIT={unit}" for unit in UNITS), *(f"MESSAGE_ID={one}" for one in _STATES))
         for node in dict.fromkeys(HOMES.values()):
-            self._run(node, "journalctl", "--sync")
-            place = journal.directory(self._lab.state, node)
-            text = process.run(journal.reader(place, int(since * 1e6), *matches), timeout=_COMMAND_SEC,
-                               what=f"read the journal of {node}")  # fmt: skip
+            text = self._cluster.read_journal(node, journal.reader, int(since * 1e6), *matches)
             for entry in journal.entries(text):
                 (phase, role), when = UNITS[entry["UNIT"]], journal.stamp(entry) / 1e6
                 if HOMES[role] == node and when >= since and not journal.is_skipped(entry):
                     found[phase].append(Step(when=when, role=role, state=_STATES[entry["MESSAGE_ID"]]))
         return found
-
-    # The cluster
-
-    def _is_known(self, unit: str) -> bool:
-        return set(NODES) <= set(self._ask("show", unit=unit).get("reports", ()))
-
-    def _is_settled(self) -> bool:
-        """Whether all nodes are there by the word of each, and follow one leader."""
-        try:
-            states = [row["state"] for node in NODES for row in agent.ask(self._lab, node, "list-nodes")]
-            leaders = {agent.ask(self._lab, node, "status").get("leader") for node in NODES}
-        except (OSError, SynodError):
-            return False
-        return states == ["online"] * len(NODES) ** 2 and len(leaders) == 1 and leaders <= {*NODES}
-
-    def _leader(self) -> str:
-        return str(self._ask("status").get("leader"))
-
-    def _ask(self, method: str, **parameters: str) -> Any:
-        return agent.ask(self._lab, OTHER, method, **parameters)
-
-    def _run(self, node: str, *argv: str) -> str:
-        return self._lab.exec(node, argv, timeout=_COMMAND_SEC).stdout.strip()
-
-    def _wait(self, condition: Callable[[], bool], what: str, timeout: float = _SETTLE_SEC) -> None:
-        if not process.wait_until(condition, timeout=timeout, poll=_POLL_SEC):
-            raise TimedOutError(f"not within {timeout:g} s: {what}")
 
 
 def _has_changed(unit: str, seen_at: list[dict[str, tuple[str, str]]]) -> bool:

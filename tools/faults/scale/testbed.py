@@ -3,15 +3,11 @@
 
 import contextlib
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Final
 
 from faults.scale.checks import Invocations
-from harness import agent
-from synod.lab.cluster import Lab
+from harness.cluster import NODES, Cluster, at_once
 
-NODES: Final = ("node1", "node2", "node3")
 GROUP: Final = 50
 """Units of which one needs all others."""
 LIMIT_SEC: Final = 120.0
@@ -22,8 +18,9 @@ _UNIT: Final = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/tru
 class Testbed:
     """The nodes of a lab that are a cluster."""
 
-    def __init__(self, lab: Lab, count: int, load: int = 0) -> None:
-        self.lab = lab
+    def __init__(self, cluster: Cluster, count: int, load: int = 0) -> None:
+        self.cluster = cluster
+        cluster.command_sec = cluster.ask_sec = cluster.wait_sec = LIMIT_SEC
         self.timeout_sec = LIMIT_SEC * (1 + load / len(NODES))
         """Until an event counts as stuck: each busy loop takes as much of the processors as a PID 1."""
         self.units = [f"crowd{number}.service" for number in range(count)]
@@ -36,40 +33,26 @@ class Testbed:
             names = " ".join(self.units[first + 1 : first + GROUP])
             files[self.units[first]] += f"Requires={names}\nAfter={names}\n"
         files |= {f"probe-{node}.service": f"{_UNIT}Nodes={node}\n" for node in NODES}
-        for node in NODES:
-            directory = self._path(node, "etc/systemd/system")
-            for name, text in files.items():
-                (directory / name).write_text(text, encoding="utf-8")
-        self.run(NODES, "systemctl daemon-reload")
-        agent.wait_reported(self.lab, NODES, files)
+        self.cluster.place(files)
 
-    def say(self, verb: str, units: Sequence[str]) -> None:
+    def request(self, verb: str, units: Sequence[str]) -> None:
         """Start or stop units for the cluster, without waiting for them."""
         for unit in units:
-            agent.ask(self.lab, NODES[0], verb, unit=unit)
+            self.cluster.request(NODES[0], verb, unit=unit)
 
     def run(self, nodes: Sequence[str], line: str) -> None:
         """Type a line on some nodes at once; raise SynodError when it fails."""
-        with ThreadPoolExecutor(len(NODES)) as pool:
-            list(pool.map(lambda node: self.lab.exec(node, ("sh", "-c", line), timeout=LIMIT_SEC), nodes))
+        at_once(lambda node: self.cluster.ok(node, "sh", "-c", line), nodes)
 
     def probe(self, nodes: Sequence[str]) -> None:
         """Wait until these nodes serve: a unit of their own starts, and stops again."""
         self.run(nodes, "set -e; for how in start is-active stop; do systemctl $how probe-$(uname -n); done")
 
-    @property
-    def leader(self) -> str:
-        """Who leads, by the word of a node that is on."""
-        return str(agent.ask(self.lab, next(filter(self.lab.is_on, NODES)), "status")["leader"])
-
     def invocations(self) -> Invocations:
         """Say what runs, by the links that PID 1 keeps for the journal: to ask it would keep it busy."""
         found = {}
-        for node in filter(self.lab.is_on, NODES):
-            for link in self._path(node, "run/systemd/units").glob("invocation:crowd*"):
+        for node in self.cluster.on():
+            for link in self.cluster.path(node, "/run/systemd/units").glob("invocation:crowd*"):
                 with contextlib.suppress(FileNotFoundError):  # it has just ended
                     found[node, link.name.partition(":")[2]] = str(link.readlink())
         return found
-
-    def _path(self, node: str, path: str) -> Path:
-        return Path(f"/proc/{self.lab.pid(node)}/root/{path}")

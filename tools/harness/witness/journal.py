@@ -54,6 +54,12 @@ def last_command(place: Path, units: Sequence[str]) -> tuple[str, ...]:
             "--no-hostname", "--no-pager", "--quiet", *(f"--unit={unit}" for unit in units))
 
 
+def text_command(place: Path, since: int = 0) -> tuple[str, ...]:
+    """Return the program that prints the whole journal as text, from ``since`` (microseconds) on."""
+    return ("journalctl", f"--directory={place}", "--output=short-precise", "--no-pager", "--quiet",
+            f"--since=@{since // 1_000_000}")
+
+
 def events(node: str, text: str) -> list[Event]:
     """Read what ``command`` printed on behalf of a node."""
     return [Event(usec=stamp(entry), node=node, boot=entry["_BOOT_ID"], unit=entry["UNIT"],

@@ -7,7 +7,7 @@ Decides nothing about what the client asks, or what it ought to see.
 import subprocess
 import sys
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from synod.lab.cluster import Lab
 
@@ -22,6 +22,12 @@ class Client:
         with output.open("w", encoding="utf-8") as file:
             argv = (sys.executable, "-I", str(program), *words)
             self._process: subprocess.Popen[bytes] = lab.outside_popen(argv, stdout=file)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.end()
 
     def end(self) -> None:
         """End it; it may have ended, and may be ended again."""

@@ -13,8 +13,6 @@ from bench.failover.figures import (
     PLAIN,
     UNFENCED,
     Figures,
-    result,
-    table,
 )
 
 
@@ -39,7 +37,7 @@ def test_where_one_is_missing_there_is_no_ratio(figures):
 
 
 def test_the_last_line_is_one_object_with_all_three_ratios(figures):
-    said = result(figures, {"synod_overlaps": 0})
+    said = figures.result({"synod_overlaps": 0})
     assert "\n" not in said
     assert json.loads(said) == {
         "bench": "failover",
@@ -51,8 +49,8 @@ def test_the_last_line_is_one_object_with_all_three_ratios(figures):
 
 
 def test_the_table_has_a_line_for_what_was_measured(figures):
-    _, _, *lines = table(figures)
-    assert [line[45:].split() for line in lines] == [
+    head, _, *lines = figures.table()
+    assert [line[head.index("system"):].split() for line in lines] == [
         ["synod", "3", "2.000", "6.000", "1.0,", "max", "1.5"],
         ["pacemaker", "3", "10.000", "12.000", "5.0", "x"],
         ["synod", "1", "0.500", "0.500"],

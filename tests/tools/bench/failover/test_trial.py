@@ -30,7 +30,7 @@ def test_it_is_waited_for_less_than_a_cycle(phases, elapsed):
 def test_the_latest_start_counts_once_it_is_over():
     steps = [(1, Step.STARTING), (900_000, Step.ACTIVE), (5_000_000, Step.STARTING)]
     events = [SimpleNamespace(usec=usec, step=step) for usec, step in steps]
-    system = SimpleNamespace(name="synod", events=lambda _: events)
+    system = SimpleNamespace(name="synod", begin=0, cluster=SimpleNamespace(events=lambda *_: events))
     with pytest.raises(SynodError, match="how long"):
         last_start(system, "address.service")
     events.append(SimpleNamespace(usec=5_060_000, step=Step.ACTIVE))

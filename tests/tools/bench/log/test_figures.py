@@ -2,9 +2,10 @@
 """The figures of bench-log: ratios as the issue wants them, and nothing that looks good for being absent."""
 
 import json
+from collections import Counter
 
-from bench.log import chart
-from bench.log.figures import GAP, OURS, PEER, Figures, p99, result, table, throughput
+from bench.log.figures import GAP, OURS, PEER, Figures, p99, throughput
+from harness import chart
 
 
 def compared() -> Figures:
@@ -22,7 +23,7 @@ def test_a_ratio_is_our_median_by_theirs():
 
 
 def test_the_last_line_has_every_ratio():
-    said = json.loads(result(compared(), {"etcd_absent": "no network"}))
+    said = json.loads(compared().result({"etcd_absent": "no network"}))
     assert said["bench"] == "log"
     assert said["ratios"] == {"throughput_1": None, "throughput_8": None, "throughput_64": 2.0,
                               "p99_1": None, "p99_8": None, "p99_64": None, "gap": None}
@@ -31,15 +32,15 @@ def test_the_last_line_has_every_ratio():
 
 
 def test_the_table_has_a_line_for_each_system():
-    _, _, *lines = table(compared())
-    assert [line[52:].split()[:3] for line in lines] == [
+    head, _, *lines = compared().table()
+    assert [line[head.index("system"):].split()[:3] for line in lines] == [
         ["synod", "3", "300"], ["etcd", "3", "150"], ["synod", "1", "0.5"]]
 
 
 def test_the_chart_has_a_dot_for_each_run():
-    picture = chart.render(compared())
-    assert (picture.count('<circle class="synod"'), picture.count('<circle class="etcd"')) == (4, 3)
-    assert "nan" not in chart.render(Figures())
+    rows = [row for axes in chart.dots(compared()).axes for row in axes.collections]
+    assert Counter(row.get_label() for row in rows for _ in row.get_offsets()) == {"synod": 4, "etcd": 3}
+    assert not chart.dots(Figures()).axes
 
 
 def test_what_is_compared_has_its_own_name():

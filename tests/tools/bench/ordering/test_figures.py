@@ -2,11 +2,12 @@
 """The figures of bench-ordering, and the units that it starts."""
 
 import json
+from collections import Counter
 from itertools import pairwise
 
-from bench.ordering import chart
-from bench.ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, Figures, Idle, result, table
+from bench.ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, Figures, Idle
 from bench.ordering.shapes import Shape, Unit, chain, fan
+from harness import chart
 
 IDLE = Idle(units=1000, cpu_percent=0.5, follower_cpu_percent=0.25, reloads=0, agent_kb=3.0, manager_kb=1.0)
 
@@ -26,7 +27,7 @@ def test_a_ratio_is_our_median_by_that_of_plain_systemd():
 
 
 def test_the_last_line_has_every_ratio():
-    said = json.loads(result(compared(), IDLE))
+    said = json.loads(compared().result(IDLE))
     assert said["bench"] == "ordering"
     unmeasured = dict.fromkeys(("provider_up", "standing", "provider_down", "fan50"))
     assert said["ratios"] == {"chain20": 2.0, **unmeasured}
@@ -36,22 +37,22 @@ def test_the_last_line_has_every_ratio():
 
 
 def test_the_table_has_a_line_for_each_system():
-    _, _, *lines = table(compared())
-    assert [line[34:].split()[:3] for line in lines] == [
+    head, _, *lines = compared().table()
+    assert [line[head.index("system"):].split()[:3] for line in lines] == [
         ["systemd", "3", "150.0"], ["synod", "3", "300.0"], ["synod", "1", "500.0"]]  # fmt: skip
 
 
 def test_a_gate_that_does_nothing_is_compared_as_well_and_has_no_goal():
     figures = compared()
     figures.add(CHAIN, GATED, 0.18)
-    assert table(figures)[3].split() == ["gated", "1", "180.0", "180.0", "180.0", "1.20"]
+    assert figures.table()[3].split() == ["gated", "1", "180.0", "180.0", "180.0", "1.20"]
     assert "RemainAfterExit=no\n" in Unit(name="gate.service", node="node4", remains=False).alone()
 
 
 def test_the_chart_has_a_dot_for_each_run():
-    picture = chart.render(compared())
-    assert (picture.count('<circle class="synod"'), picture.count('<circle class="systemd"')) == (4, 3)
-    assert "nan" not in chart.render(Figures())
+    rows = [row for axes in chart.dots(compared()).axes for row in axes.collections]
+    assert Counter(row.get_label() for row in rows for _ in row.get_offsets()) == {"synod": 4, "systemd": 3}
+    assert not chart.dots(Figures()).axes
 
 
 def test_who_needs_each_other_is_on_different_nodes():

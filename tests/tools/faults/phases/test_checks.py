@@ -157,9 +157,10 @@ def test_a_node_that_stood_still() -> None:
 def test_the_table_and_the_last_line() -> None:
     bad = replace(GOOD, after=())
     cells = record.cells_of(KILL, {WAITING: GOOD, RUNNING: replace(GOOD, answers=()), STOPPING: bad})
-    assert record.row(cells).split()[-3:] == ["4.5", "good", "WRONG"]
+    head, _, row = record.table(cells)
+    assert row.split()[-3:] == ["4.5", "good", "WRONG"]
     assert json.loads(record.result(cells)) == {
         "bench": "faults-phases", "figures": {"cells": 3, "wrong": 1, "slowest_answer_s": 4.5},
     }  # fmt: skip
     assert json.loads(cells[0].line())["answers"] == [[DEPENDENT, 0, 4.0], [OTHER, 0, 4.5]]
-    assert record.head().split()[-len(PHASES) :] == [phase.name for phase in PHASES]
+    assert head.split()[-len(PHASES) :] == [phase.name for phase in PHASES]

@@ -1,0 +1,442 @@
+# SPDX-License-Identifier: LGPL-2.1-or-later
+"""The nodes of a lab and the Synod cluster on them: run programs, query agents, read journals, cut power.
+
+Every tool and every test on real nodes drives its nodes through ``Cluster``. All waits are bounded.
+Timeouts are in seconds. A failure is a SynodError of one line; its note holds the state of all nodes, which
+pytest prints.
+"""
+
+import contextlib
+import json
+import re
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final, NoReturn, TypeVar
+
+from harness.witness import journal
+from harness.witness.copies import Event, Interval, Loss, intervals
+from synod.base.errors import SynodError, TimedOutError
+from synod.base.exits import ExitStatus
+from synod.lab import process, remains
+from synod.lab.cluster import Lab
+from synod.lab.process import LabError
+
+NODES: Final = ("node1", "node2", "node3")
+UNIT_DIRECTORY: Final = "/etc/systemd/system"
+
+_DIAGNOSIS_SEC: Final = 10.0
+_SETTLE_SEC: Final = 40.0
+_ELECTIONS_MAX: Final = 20
+_REMOVE: Final = """set -e
+for name; do
+    case $name in *@.*) ;; *) systemctl stop -- "$name" || true;; esac
+    rm -rf "/etc/systemd/system/$name" "/etc/systemd/system/$name.d"
+done
+systemctl daemon-reload
+systemctl reset-failed || true
+"""
+
+T = TypeVar("T")
+
+
+def clock() -> int:
+    """Return CLOCK_REALTIME in microseconds: the clock of the journals, shared by all nodes."""
+    return time.time_ns() // 1000
+
+
+def at_once(action: Callable[[str], T], nodes: Iterable[str] = NODES) -> list[T]:
+    """Call ``action`` for all nodes in parallel; return the results in the order of the nodes."""
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(action, nodes))
+
+
+def require_unused(name: str) -> None:
+    """Raise SynodError if a live process owns the lab of this name."""
+    if name in remains.labs() and name not in remains.orphans():
+        raise SynodError(
+            f"another run is using lab '{name}'; otherwise try: synodctl lab down --name {name}"
+        )
+
+
+@dataclass
+class Cluster:
+    """A lab that is up. The methods that do not mention Synod also work on nodes without it."""
+
+    lab: Lab
+    members: tuple[str, ...] = NODES
+    command_sec: float = 60.0
+    """Default timeout of a program."""
+    ask_sec: float = 10.0
+    """Default timeout of a request to an agent."""
+    wait_sec: float = 20.0
+    """Default timeout of ``wait``."""
+    dirty: list[tuple[str, str]] = field(default_factory=list)
+    """(node, path) of the files that ``wash`` removes."""
+    losses: list[Loss] = field(default_factory=list)
+    """Every ``cut_power`` so far."""
+
+    # Programs
+
+    def run(
+        self, node: str, *argv: str, timeout: float | None = None, stdin: str = ""
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a program on a node, whatever its exit status."""
+        try:
+            return self.lab.exec(node, argv, check=False, timeout=timeout or self.command_sec, stdin=stdin)
+        except TimedOutError as error:
+            self._fail(error, " ".join(argv))
+
+    def ok(self, node: str, *argv: str, timeout: float | None = None, stdin: str = "") -> str:
+        """Run a program that must succeed; return its standard output, stripped."""
+        done = self.run(node, *argv, timeout=timeout, stdin=stdin)
+        if done.returncode != 0:
+            last = (done.stderr.strip() or done.stdout.strip() or "no output").splitlines()[-1]
+            error = LabError(f"{node}: {argv[0]} exited with {done.returncode}: {last}")
+            self._fail(error, f"{' '.join(argv)}\n{done.stdout}{done.stderr}")
+        return done.stdout.strip()
+
+    def everywhere(self, *argv: str, stdin: str = "") -> None:
+        """Run a program that must succeed on all members in parallel."""
+        at_once(lambda node: self.ok(node, *argv, stdin=stdin), self.members)
+
+    def systemctl(self, node: str, *argv: str, timeout: float | None = None) -> int:
+        """Return the exit status of systemctl."""
+        return self.run(node, "systemctl", *argv, timeout=timeout).returncode
+
+    def begin(self, node: str, *argv: str) -> subprocess.Popen[str]:
+        """Start a program in the background; ``finish`` waits for it."""
+        return self.lab.popen(node, argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def finish(self, child: subprocess.Popen[str], timeout: float = 30) -> tuple[int, str]:
+        """Return exit status and output of a program from ``begin``; kill it on TimeoutExpired."""
+        try:
+            output, _ = child.communicate(timeout=timeout)
+        except subprocess.TimeoutExpired:
+            child.kill()
+            child.communicate()
+            raise
+        return child.returncode, output
+
+    def wait(
+        self, condition: Callable[[], object], what: str, timeout: float | None = None, *, poll: float = 0.05
+    ) -> float:
+        """Wait until a condition holds; return the seconds that took. ``what`` names it in the error."""
+        begin, timeout = time.monotonic(), timeout or self.wait_sec
+        if not process.wait_until(lambda: bool(condition()), timeout=timeout, poll=poll):
+            self._fail(TimedOutError(f"not within {timeout:g} s: {what}"))
+        return time.monotonic() - begin
+
+    def autopsy(self) -> str:
+        """Return the jobs, the cluster status and the end of the journal of every member that is on."""
+        commands = (
+            ("systemctl", "list-jobs", "--no-pager"),
+            ("synodctl", "status"),
+            ("synodctl", "list-units"),
+            ("sh", "-c", "ls -l /run/synod /run/synod/gates"),
+            ("journalctl", "-n", "150", "-o", "short-precise", "--no-pager"),
+        )
+        sections = []
+        for node in self.on():
+            for argv in commands:
+                with contextlib.suppress(SynodError):
+                    done = self.lab.exec(node, argv, check=False, timeout=_DIAGNOSIS_SEC)
+                    sections.append(f"--- {node}: {' '.join(argv)}\n{done.stdout}{done.stderr}")
+        return "\n".join(sections)
+
+    def _fail(self, error: SynodError, details: str = "") -> NoReturn:
+        error.add_note(f"{details}\n{self.autopsy()}")
+        raise error
+
+    # Machines
+
+    def on(self) -> list[str]:
+        """Return the members that are switched on."""
+        return [node for node in self.members if self.lab.is_on(node)]
+
+    def path(self, node: str, path: str) -> Path:
+        """Return where an absolute path of a running node is on this machine; access costs no process."""
+        return Path(f"/proc/{self.lab.pid(node)}/root{path}")
+
+    def cut_power(self, node: str) -> None:
+        """Cut a node's power, and record the time for ``copies``."""
+        self.lab.kill(node)
+        self.losses.append(Loss(usec=clock(), node=node))
+
+    def power_on(self, nodes: Sequence[str] = NODES) -> None:
+        """Switch on those of these nodes that are off, and wait until all of them have booted."""
+        for node in nodes:
+            self.lab.boot(node, wait=False)
+        for node in nodes:
+            self.lab.wait_booted(node)
+
+    def use_dbus_broker(self, node: str) -> None:
+        """Replace Debian's default message bus, which takes a reboot."""
+        self.ok(node, "systemctl", "enable", "dbus-broker.service")
+        self.lab.kill(node)
+        self.lab.boot(node)
+        self.ok(node, "pidof", "dbus-broker")
+
+    def bus(self, node: str) -> str:
+        """Return the process id of the message bus, whichever implementation runs."""
+        (pid,) = self.ok(node, "pidof", "dbus-daemon", "dbus-broker").split()
+        return pid
+
+    # Units
+
+    def active(self, unit: str) -> list[str]:
+        """Return the members on which a unit is active."""
+        return [node for node in self.on() if self.systemctl(node, "is-active", "-q", unit) == 0]
+
+    def property(self, node: str, unit: str, name: str) -> str:
+        """Return a property of a unit, as ``systemctl show`` prints it."""
+        return self.ok(node, "systemctl", "show", "-p", name, "--value", unit)
+
+    def invocation(self, node: str, unit: str) -> str:
+        """Return the invocation id of a unit."""
+        return self.property(node, unit, "InvocationID")
+
+    def install(self, nodes: Sequence[str] = NODES, **units: str) -> None:
+        """Call ``place`` with keywords for names: ``my_db_service`` stands for my-db.service."""
+        named = {}
+        for name, text in units.items():
+            stem, _, suffix = name.rpartition("_")
+            named[f"{stem.replace('_', '-')}.{suffix}"] = text
+        self.place(named, nodes)
+
+    def place(self, units: Mapping[str, str], nodes: Sequence[str] = NODES) -> None:
+        """Write unit files, reload, and wait until these nodes have reported the annotated units."""
+        self.write_units(units, nodes)
+        annotated = [name for name, text in units.items() if "[X-Synod]" in text and "@." not in name]
+        self.wait_reported(annotated, nodes)
+
+    def write_units(self, units: Mapping[str, str], nodes: Sequence[str] = NODES) -> None:
+        """Write files, named relative to the unit directory, and reload systemd."""
+
+        def write(node: str) -> None:
+            directory = self.path(node, UNIT_DIRECTORY)
+            for name, text in units.items():
+                file = directory / name
+                file.parent.mkdir(exist_ok=True)
+                file.unlink(missing_ok=True)  # an absolute symlink would lead out of the node
+                file.write_text(text, encoding="utf-8")
+            self.ok(node, "systemctl", "daemon-reload")
+
+        at_once(write, nodes)
+
+    def is_reported(self, unit: str, nodes: Sequence[str] = NODES) -> bool:
+        """Return whether the log has a report of the unit from each of these nodes."""
+        return set(nodes) <= set(self.show(unit).get("reports", {}))
+
+    def wait_reported(self, units: Iterable[str], nodes: Sequence[str] = NODES) -> None:
+        """Wait until ``is_reported`` holds for all units."""
+        for unit in units:
+            self.wait(lambda unit=unit: self.is_reported(unit, nodes), f"all nodes report {unit}")
+
+    @contextlib.contextmanager
+    def units(self, units: Mapping[str, str], nodes: Sequence[str] = NODES) -> Iterator[None]:
+        """Install units for the time of a block; afterwards repair the cluster, stop and remove them."""
+        self.place(units, nodes)
+        try:
+            yield
+        finally:
+            self.mend()
+            rows = self.rows()
+            for name in [name for name in units if name in rows]:
+                self.stop(name)
+            at_once(lambda node: self.ok(node, "sh", "-c", _REMOVE, "sh", *units), nodes)
+
+    def stop(self, unit: str) -> None:
+        """Do what ``synodctl stop --wait`` does, without starting Python."""
+        status, _ = self.ask("node3", "stop", timeout=60, unit=unit, wait=True)
+        if status != 0:
+            self._fail(LabError(f"the stop of {unit} ended with status {status}"))
+
+    @contextlib.contextmanager
+    def drop_in(self, node: str, unit: str, text: str) -> Iterator[None]:
+        """Install a drop-in of a unit on one node for the time of a block."""
+        name = f"{unit}.d/test.conf"
+        self.dirty.append((node, f"{UNIT_DIRECTORY}/{name}"))
+        self.write_units({name: text}, [node])
+        try:
+            yield
+        finally:
+            self.wash()
+
+    def wash(self) -> None:
+        """Remove the ``dirty`` files, and reload."""
+        for node, path in self.dirty:
+            if not self.lab.is_on(node):
+                self.lab.boot(node)
+            self.ok(node, "rm", "-f", path)
+            self.ok(node, "systemctl", "daemon-reload")
+        self.dirty.clear()
+
+    # Agents: queried over their socket, because starting synodctl for every poll would load the nodes
+
+    def ask(
+        self, node: str, method: str, /, timeout: float | None = None, **params: object
+    ) -> tuple[int, Any]:
+        """Send a request as synodctl does; return exit status and data, or NO_AGENT and None."""
+        with socket.socket(socket.AF_UNIX) as connection, contextlib.suppress(OSError, LabError):
+            connection.settimeout(timeout or self.ask_sec)
+            connection.connect(str(self.path(node, "/run/synod/agent.sock")))
+            connection.sendall(json.dumps({"method": method, "params": params}).encode() + b"\n")
+            with connection.makefile() as lines:
+                for reply in map(json.loads, lines):
+                    if "exit" in reply:
+                        return reply["exit"], reply["data"]
+        return ExitStatus.NO_AGENT, None
+
+    def request(self, node: str, method: str, /, **params: object) -> Any:
+        """Return the data of ``ask``; raise LabError if no agent answers."""
+        status, data = self.ask(node, method, **params)
+        if status == ExitStatus.NO_AGENT:
+            self._fail(LabError(f"{node}: the agent does not answer '{method}'"))
+        return data
+
+    def show(self, unit: str, node: str = "node3") -> dict[str, Any]:
+        """Return the data of ``synodctl show``; empty without an answer."""
+        return self.ask(node, "show", unit=unit)[1] or {}
+
+    def status(self, node: str = "node3") -> dict[str, Any]:
+        """Return the data of ``synodctl status``; empty without an answer."""
+        return self.ask(node, "status")[1] or {}
+
+    def states(self, node: str = "node3") -> dict[str, str]:
+        """Return the state of every member as one node sees it; empty without an answer."""
+        return {row["name"]: row["state"] for row in self.ask(node, "list-nodes")[1] or []}
+
+    def rows(self, node: str = "node3") -> dict[str, dict[str, Any]]:
+        """Return the rows of ``synodctl list-units`` by unit; empty without an answer."""
+        return {row["unit"]: row for row in self.ask(node, "list-units")[1] or []}
+
+    def is_quorate(self, node: str) -> bool:
+        """Return whether a node's agent answers and has a quorum."""
+        return self.ask(node, "status")[0] == 0
+
+    def leader(self) -> str:
+        """Wait until all members that are on name the same leader, and return it."""
+        found: set[str] = set()
+
+        def is_agreed() -> bool:
+            found.clear()
+            found.update(self.status(node).get("leader") or "" for node in self.on())
+            return len(found) == 1 and "" not in found
+
+        self.wait(is_agreed, "all nodes name one leader")
+        return found.pop()
+
+    def elect(self, *nodes: str) -> None:
+        """Kill the leader's agent again and again, until one of these nodes wins the election."""
+        for _ in range(_ELECTIONS_MAX):
+            leader = self.leader()
+            if leader in nodes:
+                return
+            self.kill_agent(leader)
+            self.settle()
+        self._fail(LabError(f"{' or '.join(nodes)} won none of {_ELECTIONS_MAX} elections"))
+
+    def agent(self, node: str) -> int:
+        """Return the process id of the agent, as the node numbers it."""
+        return int(self.property(node, "synod.service", "MainPID"))
+
+    def kill_agent(self, node: str, signal: str = "-9") -> None:
+        """Send a signal to the agent; ``signal`` is an option of kill(1)."""
+        self.ok(node, "kill", signal, str(self.agent(node)))
+
+    def is_settled(self) -> bool:
+        """Return whether every member has a quorum and sees all members online."""
+        online = dict.fromkeys(self.members, "online").items()
+        return all(self.is_quorate(node) and online <= self.states(node).items() for node in self.members)
+
+    def settle(self) -> None:
+        """Wait until ``is_settled``."""
+        self.wait(self.is_settled, "all nodes are online", max(_SETTLE_SEC, self.wait_sec))
+
+    def mend(self) -> None:
+        """Undo cut links, power losses, stopped agents and ``dirty`` files, and settle."""
+        if self.lab.state.cuts:
+            self.lab.heal()
+        self.power_on([node for node in self.members if not self.lab.is_on(node)])
+        self.wash()
+        for node in self.members:
+            if self.ask(node, "list-nodes")[0] != 0:
+                self.ok(node, "systemctl", "start", "synod.service")
+        self.settle()
+
+    # Journals, read inside a running node
+
+    def moments(self, node: str, unit: str, message: str) -> list[float]:
+        """Return when systemd logged a message id for a unit, in seconds of CLOCK_REALTIME."""
+        match = (f"MESSAGE_ID={message}", f"UNIT={unit}")
+        fields = "--output-fields=__REALTIME_TIMESTAMP,UNIT"
+        text = self.ok(node, "journalctl", "-o", "json", fields, "--no-pager", *match)
+        return [int(entry["__REALTIME_TIMESTAMP"]) / 1e6 for entry in journal.entries(text)]
+
+    def last(self, node: str, unit: str, message: str) -> float:
+        """Return the last of ``moments``."""
+        return self.moments(node, unit, message)[-1]
+
+    def journal(self, node: str, *match: str) -> str:
+        """Return the matching messages of the current boot."""
+        return self.ok(node, "journalctl", "-b", "-o", "cat", "--no-pager", *match)
+
+    def pace(self, node: str) -> str:
+        """Return the milliseconds between a node's heartbeats; an agent starts with the short interval."""
+        agent = f"_SYSTEMD_INVOCATION_ID={self.invocation(node, 'synod.service')}"
+        return ["125", *re.findall(r"Heartbeats go every (\d+) ms", self.journal(node, agent))][-1]
+
+    def cursor(self, node: str) -> str:
+        """Return a position in the journal for ``since``.
+
+        It is a line of the agent: journalctl 252 skips the first line that matches, whichever that is.
+        """
+        shown = self.ok(node, "journalctl", "-u", "synod.service", "-n1", "--show-cursor", "--no-pager")
+        return shown.rpartition("cursor: ")[2]
+
+    def since(self, node: str, cursor: str) -> str:
+        """Return the agent's messages after a cursor."""
+        argv = ("journalctl", "-u", "synod.service", "-o", "cat", "--no-pager", f"--after-cursor={cursor}")
+        return self.ok(node, *argv)
+
+    # Journals, read from the disk of a node that may be off
+
+    def read_journal(self, node: str, command: Callable[..., Sequence[str]], *arguments: object) -> str:
+        """Return the output of ``command(journal directory, *arguments)``; see harness.witness.journal."""
+        with contextlib.suppress(SynodError):  # the node is off or hangs: read what has reached its disk
+            self.lab.exec(node, ("journalctl", "--sync"), timeout=self.command_sec)
+        argv = command(journal.directory(self.lab.state, node), *arguments)
+        return process.run(argv, timeout=self.command_sec, what=f"read the journal of {node}")
+
+    def events(self, units: Sequence[str], since: int) -> list[Event]:
+        """Return the starts and ends of units on all members from ``since`` (microseconds) on, in order."""
+        found = [event for node in self.members
+                 for event in journal.events(node, self.read_journal(node, journal.command, units, since))]
+        return sorted((event for event in found if event.usec >= since), key=lambda event: event.usec)
+
+    def copies(self, units: Sequence[str], since: int) -> list[Interval]:
+        """Return when and where these units ran from ``since`` (microseconds) on."""
+        return intervals(self.events(units, since), self.losses, clock())
+
+
+@contextlib.contextmanager
+def boot(name: str, nodes: int = len(NODES), **options: Any) -> Iterator[Cluster]:
+    """Boot a lab for the time of a block; ``options`` are those of ``Lab.up``. No cluster is formed yet."""
+    with Lab(name) as lab:
+        require_unused(name)
+        lab.up(nodes=nodes, **options)
+        yield Cluster(lab, NODES[:nodes])
+
+
+def join_all(cluster: Cluster) -> None:
+    """Form a cluster of the members, and wait until all of them vote."""
+    first, *others = cluster.members
+    cluster.ok(first, "synodctl", "init", "--name", "test", "--address", cluster.lab.state.address(first))
+    for node in others:
+        cluster.ok(node, "synodctl", "join", first, "--token", cluster.ok(first, "synodctl", "token"))
+    cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(cluster.members), "all nodes vote")
