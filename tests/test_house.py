@@ -51,7 +51,7 @@ def test_mypy() -> None:
 
 
 def test_import_contracts() -> None:
-    run(BIN / "lint-imports", "--no-cache", PYTHONPATH="src")
+    run(BIN / "lint-imports", "--no-cache", PYTHONPATH="src:tools")
 
 
 def test_spelling() -> None:
