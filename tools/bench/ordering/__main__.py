@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-ordering``: the same units start on one node with plain systemd, and spread over three.
+"""``make bench-ordering``: times the same starts on one node with plain systemd, and over three with Synod.
 
-Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. Exit status 0 when
-everything could be measured, those of synodctl(1) otherwise. The lab goes down whatever happens, also on
-SIGTERM and Ctrl-C; what a SIGKILL leaves is removed by the next run.
+A guard against regressions: the exit status is 1 if a ratio exceeds its limit in figures.py, and that of
+synodctl(1) if the run fails. Prints a table and, as the last line, one JSON object; the chart goes to
+build/bench/. The lab is removed also on SIGTERM and Ctrl-C; after a SIGKILL the next run removes it.
 """
 
 import argparse
@@ -70,8 +70,10 @@ def _measure(options: argparse.Namespace) -> int:
     print("", *figures.table(), "", *seen.lines(), _NOTES, sep="\n")
     picture = chart.save(chart.dots(figures), options.output / "ordering.svg")
     print(f"chart: {picture}; all of it took {time.monotonic() - begin:.0f} s")
+    for text in figures.regressions():
+        print(f"bench-ordering: {text}", file=sys.stderr)
     print(figures.result(seen), flush=True)
-    return 0
+    return 1 if figures.regressions() else 0
 
 
 def _run_round(cluster: Cluster, figures: Figures, title: str) -> None:

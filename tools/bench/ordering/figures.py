@@ -13,13 +13,19 @@ GATED: Final = "gated"
 """Plain systemd again, with a /bin/true where the gate would be: what is paid before any agent is asked."""
 
 
-PROVIDER_UP: Final = Measure(
-    name="provider_up", text="a unit whose provider is up", unit="ms", goal="<= 1.3"
-)
-STANDING: Final = Measure(name="standing", text="the same with Instances=all", unit="ms")
-PROVIDER_DOWN: Final = Measure(name="provider_down", text="a unit and its provider", unit="ms", goal="<= 2")
-CHAIN: Final = Measure(name="chain20", text="a chain of 20", unit="ms", goal="<= 2, max 5")
-FAN: Final = Measure(name="fan50", text="a unit that needs 50 others", unit="ms", goal="<= 2, max 5")
+LIMITS: Final = {"provider_up": 2.0, "provider_down": 2.4, "chain20": 5.0, "fan50": 5.0}
+"""The largest ratio of each measure that is not a regression."""
+
+
+def _measure(name: str, text: str) -> Measure:
+    return Measure(name=name, text=text, unit="ms", goal=f"<= {LIMITS[name]}" if name in LIMITS else "")
+
+
+PROVIDER_UP: Final = _measure("provider_up", "a unit whose provider is up")
+STANDING: Final = _measure("standing", "the same with Instances=all")
+PROVIDER_DOWN: Final = _measure("provider_down", "a unit and its provider")
+CHAIN: Final = _measure("chain20", "a chain of 20")
+FAN: Final = _measure("fan50", "a unit that needs 50 others")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +48,7 @@ class Idle:
         """Return it for people."""
         return [
             f"{self.units} annotated units on the leader, while nothing happens:",
-            f"    the agent uses {self.cpu_percent:.2f} % of a processor (goal: below 1)",
+            f"    the agent uses {self.cpu_percent:.2f} % of a processor",
             f"    that of a follower {self.follower_cpu_percent:.2f} %",
             f"    {self.reloads} daemon-reloads (goal: 0)",
             f"    memory for each unit: agent {self.agent_kb:.1f} kB, PID 1 {self.manager_kb:.1f} kB",
@@ -62,6 +68,12 @@ class Figures(Comparison):
     def show(seconds: float) -> str:
         """Return milliseconds."""
         return f"{1000 * seconds:.1f}"
+
+    def regressions(self) -> list[str]:
+        """Return one line for each ratio that exceeds its limit."""
+        return [f"{name} is {ratio:.2f} times plain systemd; the limit is {LIMITS[name]}"
+                for name, ratio in self.ratios(self.measures, 2).items()
+                if name in LIMITS and ratio is not None and ratio > LIMITS[name]]
 
     def result(self, idle: Idle) -> str:
         """Return the last line: ratios, medians, and the cost of idle units."""

@@ -5,7 +5,9 @@ import json
 from collections import Counter
 from itertools import pairwise
 
-from bench.ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, Figures, Idle
+import pytest
+
+from bench.ordering.figures import CHAIN, FAN, GATED, OURS, PLAIN, PROVIDER_DOWN, PROVIDER_UP, Figures, Idle
 from bench.ordering.shapes import Shape, Unit, chain, fan
 from harness import chart
 
@@ -24,6 +26,19 @@ def compared() -> Figures:
 def test_a_ratio_is_our_median_by_that_of_plain_systemd():
     assert compared().ratio(CHAIN) == 2.0
     assert compared().ratio(FAN) is None
+
+
+@pytest.mark.parametrize(
+    ("measure", "limit"), [(PROVIDER_UP, 2.0), (PROVIDER_DOWN, 2.4), (CHAIN, 5), (FAN, 5)]
+)
+def test_a_ratio_above_its_limit_is_a_regression(measure, limit):
+    figures = Figures()
+    figures.add(measure, PLAIN, 1.0)
+    figures.add(measure, OURS, limit)
+    assert figures.regressions() == []
+    figures.add(measure, OURS, limit + 0.1)
+    (text,) = figures.regressions()
+    assert text.startswith(f"{measure.name} is {limit + 0.05:.2f} times")
 
 
 def test_the_last_line_has_every_ratio():
