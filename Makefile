@@ -88,7 +88,7 @@ bench-generator: setup ## the generator's time over the number of unit files
 bench-compaction: setup ## what an entry, memory, files and a start cost after 1,000,000 entries (some minutes)
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m bench.compaction
 
-bench-planner: charts ## what a plan costs, against Pacemaker's crm_simulate on the same clusters (some minutes)
+bench-planner: charts ## what the leader's plans cost, and import cib's against Pacemaker's crm_simulate (some minutes)
 	@tools/host-setup pacemaker-cli-utils
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.planner --output $(BUILD)/bench
 

@@ -1,18 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Measures what a plan costs, against Pacemaker's scheduler (``make bench-planner``).
+"""``make bench-planner``: the processor time of a plan, for both front ends of the planner.
 
-Both plan the same generated clusters: chains of ten resources, each after the one before it and on its node.
-``cold`` starts everything, ``steady`` finds nothing to do, ``lost`` has lost the first node. Pacemaker is
-Debian's crm_simulate, whose scheduler reads the whole state as XML each time; ours plans from the facts that
-it is given. So the table also has what crm_simulate takes to read the file, and what ``synodctl import cib
---plan`` takes for the same file, which it has to read as well. ``different`` counts the resources that the
-two start in different places, -1 when crm_simulate was given up. Then the curve: what the loss of a node
-takes when only that is looked at again which ran there, and when everything is. In the end what the leading
-agent spends on annotated units, which it plans after every entry of the log that touches them.
+The first table times the planner that the leader runs (planner/units): after an entry that touches one unit,
+after the loss of a node, and with all units to place. The chart shows how a node's loss grows with the units
+that it ran.
+
+The second table times the Pacemaker front end, which only ``synodctl import cib`` runs, against Debian's
+crm_simulate. Both plan the same generated clusters: chains of ten resources, each ordered after and
+colocated with the one before. ``cold`` starts everything, ``steady`` has nothing to do, ``lost`` has lost
+the first node. crm_simulate parses XML every time, so the table also has its time for parsing alone, and the
+time of ``synodctl import cib --plan`` for the same file. ``different`` counts the resources that the two
+start on different nodes; it is -1 if crm_simulate exceeded its time limit.
 """
 
 import argparse
-import json
 import os
 import subprocess
 import sys
@@ -25,6 +26,8 @@ from multiprocessing import get_context
 from pathlib import Path
 from xml.etree import ElementTree
 
+from harness import chart, command
+from harness.results import last_line, table
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.importers.cib.load import load
 from synod.importers.cib.parse.document import parse
@@ -33,43 +36,40 @@ from synod.model.rows import Grant, NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.planner.core.facts import Cluster
-from synod.planner.pacemaker.components import Parts
 from synod.planner.pacemaker.outcome import Plan
 from synod.planner.pacemaker.schedule import plan
-from synod.planner.units.plan import plan as engine_plan
+from synod.planner.units.plan import concerned
+from synod.planner.units.plan import plan as leader_plan
 
 SIZES = ((16, 500), (32, 2000), (64, 5000))
 STATES = ("cold", "steady", "lost")
 CHAIN = 10
 ROUNDS = 3
-CURVE = (32, 2000)
-"""Nodes and resources of the clusters for the curve."""
+CURVE = (32, 2000, CHAIN)
+"""Nodes, units and chain length of the cluster in the chart."""
 SHARES = (1, 2, 4, 8, 16, 32)
 """How many chains the lost node ran."""
 AGENTS = ((3, 1000, 1), (3, 1000, 10), (32, 2000, 10))
-"""Nodes, units and the length of their chains for the agent's plans."""
+"""Nodes, units and chain length of the clusters that the leader plans."""
 LIMIT_SECONDS = 60
 """Of processor time, after which crm_simulate is given up; what it took until then counts."""
 READ_MAX = 2000
 """Up to how many resources it is measured what reading the file costs."""
 COLUMNS = {
-    "ours_s": ("  ours s", 3), "ours_mib": ("  MiB", 0), "crm_s": ("   crm s", 2), "crm_mib": ("  MiB", 0),
-    "ratio": ("ratio", 1), "different": ("different", 0), "crm_reads_s": ("crm reads s", 2),
-    "command_s": ("our command s", 2), "command_mib": ("  MiB", 0),
+    "ours_s": "ours s:.3f", "ours_mib": "MiB:.0f", "crm_s": "crm s:.2f", "crm_mib": "MiB:.0f",
+    "ratio": "ratio:.1f", "different": "different:d", "crm_reads_s": "crm reads s:.2f",
+    "command_s": "our command s:.2f", "command_mib": "MiB:.0f",
 }  # fmt: skip
-"""Figure -> its title and digits."""
+"""Figure -> its column in the second table."""
 
 _DIGEST = "f2317cad3d54cec5d7d7aa7d0bf35cf8"
 """Of no parameters: what the resources were started with."""
 _WORD = 'class="ocf" provider="pacemaker" type="Dummy"'
 
 
-def document(nodes: int, count: int, state: str, *, is_whole: bool = True, chains: int = 0) -> str:
-    """Write a cluster as a CIB; the whole one also says of each resource on which nodes it does not run.
-
-    With ``chains`` the first node runs so many, otherwise all nodes run as many.
-    """
-    home = [_home(number // CHAIN, nodes, chains) for number in range(count)]
+def document(nodes: int, count: int, state: str, *, is_whole: bool = True) -> str:
+    """Write a cluster as a CIB; the whole one also says of each resource on which nodes it does not run."""
+    home = [number // CHAIN % nodes for number in range(count)]
     lines = [
         '<cib admin_epoch="0" epoch="1" num_updates="0" have-quorum="1" validate-with="pacemaker-3.0">',
         '<configuration><crm_config><cluster_property_set id="o">',
@@ -128,9 +128,9 @@ def _record(name: str, agent: str, task: str, code: int, call: int) -> str:
     )
 
 
-def facts(nodes: int, count: int, state: str, chains: int = 0) -> Cluster:
+def facts(nodes: int, count: int, state: str) -> Cluster:
     """Return what the planner is told of the same cluster."""
-    cluster = load(parse(document(nodes, count, state, is_whole=False, chains=chains).encode())).cluster
+    cluster = load(parse(document(nodes, count, state, is_whole=False).encode())).cluster
     known = dict.fromkeys(node.name for node in cluster.nodes)
     for one in cluster.resources:
         one.known = known if state != "cold" else {}
@@ -191,22 +191,17 @@ def compare(size: tuple[int, int], state: str, directory: Path) -> dict[str, flo
         "ratio": their_seconds / our_seconds, "different": -1 if their_starts is None else len(moved),
     }  # fmt: skip
     if size[1] <= READ_MAX:
-        command = (sys.executable, "-m", "synod", "import", "cib", path, "--plan", "--json=short")
+        argv = (sys.executable, "-m", "synod", "import", "cib", path, "--plan", "--json=short")
         row["crm_reads_s"] = run("crm_simulate", "-x", path)[0]
-        row["command_s"], row["command_mib"], _ = run(*command)
+        row["command_s"], row["command_mib"], _ = run(*argv)
     return row
 
 
-def curve() -> Iterator[tuple[int, float, float]]:
-    """Yield how many resources a lost node ran, and the time to replan them, and to replan everything."""
-    for chains in SHARES:
-        cluster = facts(*CURVE, "lost", chains)
-        parts = Parts(cluster)
-        yield chains * CHAIN, clock(partial(parts.lose, ["node00"])), clock(partial(plan, cluster))
+def agent(nodes: int, count: int, chain: int, share: int = 0) -> dict[str, float]:
+    """Return the ms of the leader's plans: ``all`` units to place, ``nothing`` to do for one, a node ``lost``.
 
-
-def agent(nodes: int, count: int, chain: int) -> dict[str, float]:
-    """Return the ms that an agent's plans take: one unit looked at, a node lost, and all units to place."""
+    The lost node ran ``share`` chains; by default as many as the others.
+    """
     state = ClusterState(cluster="c", cluster_id="i", revision=1)
     names = [NodeName(f"node{number:02}") for number in range(nodes)]
     units = [UnitName(f"u{number:04}.service") for number in range(count)]
@@ -219,17 +214,22 @@ def agent(nodes: int, count: int, chain: int) -> dict[str, float]:
         reports = dict.fromkeys(names, state.specs.add(spec))
         state.rows[unit] = Row(unit=unit, spec=spec, reports=reports, desired=Desired.STARTED)
         state.edges.replace(None, spec)
-    found = {"all": clock(partial(engine_plan, state, units)) * 1e3}
+    found = {"all": clock(partial(_plan_as_leader, state, units)) * 1e3}
     for number, unit in enumerate(units):
-        node = names[number // chain % nodes]
+        node = names[_home(number // chain, nodes, share)]
         state.rows[unit].grants[0] = Grant(instance=0, node=node, epoch=Epoch(number + 1))
         state.rows[unit].homes[0] = node
-    found["nothing"] = clock(partial(engine_plan, state, units[:1])) * 1e3
+    found["nothing"] = clock(partial(_plan_as_leader, state, units[:1])) * 1e3
     state.nodes[names[0]].state = NodeState.LOST
     for row in state.rows.values():
         if row.grant_on(names[0]) is not None:
             row.grants.clear()
-    return found | {"lost": clock(partial(engine_plan, state, units)) * 1e3}
+    return found | {"lost": clock(partial(_plan_as_leader, state, units)) * 1e3}
+
+
+def _plan_as_leader(state: ClusterState, touched: Sequence[UnitName]) -> None:
+    """Make the call of engine/cluster/leader.py; a change of a node touches all units."""
+    leader_plan(state, concerned(state, touched))
 
 
 def clock(call: Callable[[], object]) -> float:
@@ -242,67 +242,49 @@ def clock(call: Callable[[], object]) -> float:
     return min(times)
 
 
-def draw(points: Sequence[tuple[int, float, float]]) -> str:
-    """Draw the curve as SVG."""
-    width, height, left, bottom = 640, 320, 60, 40
-    most, slowest = max(point[0] for point in points), max(max(point[1:]) for point in points)
-    lines = []
-    for column, colour, title in ((1, "#1a7f37", "what ran there"), (2, "#8c959f", "everything")):
-        places = [
-            (left + 560 * point[0] / most, 20 + (height - bottom - 20) * (1 - point[column] / slowest))
-            for point in points
-        ]
-        text = " ".join(f"{x:.1f},{y:.1f}" for x, y in places)
-        lines += [
-            f'<polyline points="{text}" fill="none" stroke="{colour}" stroke-width="2"/>',
-            f'<text x="{places[-1][0]:.0f}" y="{places[-1][1] - 6:.0f}" text-anchor="end">{title}</text>',
-        ]
-    return "\n".join([
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" font-family="sans-serif" '
-        'font-size="12"><rect width="100%" height="100%" fill="white"/>',
-        *lines,
-        f'<text x="{left}" y="{height - 8}">resources on the lost node, 0 to {most}</text>',
-        f'<text x="4" y="14">ms of CPU, up to {slowest * 1e3:.0f}</text></svg>\n',
-    ])  # fmt: skip
+def measure_leader(output: Path) -> dict[str, float]:
+    """Print the first table and draw the chart; return the figures."""
+    figures, rows = {}, []
+    for cluster in AGENTS:
+        spent = agent(*cluster)
+        rows.append((*cluster, spent["nothing"], spent["lost"], spent["all"]))
+        name = "x".join(map(str, cluster))
+        figures |= {f"agent_{key}_{name}_ms": round(value, 2) for key, value in spent.items()}
+    print("The planner that the leader runs, in ms:")
+    print(
+        *table(("nodes:d", "units:d", "chain:d", "one unit:.1f", "lost node:.1f", "all:.1f"), rows), sep="\n"
+    )
+    curve = {share * CHAIN: agent(*CURVE, share)["lost"] for share in SHARES}
+    print("", *table(("units on the lost node:d", "ms:.1f"), curve.items()), sep="\n")
+    title = f"The leader's plan after the loss of a node: {CURVE[1]} units on {CURVE[0]} nodes"
+    axes = ("units on the lost node", "ms of processor time")
+    print(f"chart: {chart.save(chart.curve(title, axes, curve), output / 'planner.svg')}", flush=True)
+    return figures | {f"replan_{count}_ms": round(value, 2) for count, value in curve.items()}
 
 
-def main() -> None:
-    """Print a table for people and, as the last line, one JSON object for comparison."""
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--resources", type=int, default=SIZES[-1][1], help="leave out larger clusters")
-    parser.add_argument("--output", type=Path, default=Path("build/bench"), help="where the chart goes")
-    options = parser.parse_args()
-    ratios: dict[str, float] = {}
-    figures: dict[str, float] = {}
-    print(f"{'cluster':>14}", *(f"{title:>{len(title)}}" for title, _ in COLUMNS.values()))
+def measure(options: argparse.Namespace) -> int:
+    """Print both tables and the last line."""
+    figures, ratios, rows = measure_leader(options.output), {}, []
+    print("\nThe front end of 'synodctl import cib', which no leader runs, against crm_simulate:")
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir="/var/tmp") as directory:
         for size in [size for size in SIZES if size[1] <= options.resources]:
             for state in STATES:
-                name, row = f"{state}_{size[0]}x{size[1]}", compare(size, state, Path(directory))
-                cells = [
-                    f"{row[key]:>{len(title)}.{digits}f}" if key in row else " " * len(title)
-                    for key, (title, digits) in COLUMNS.items()
-                ]
-                print(f"{name:>14}", *cells, flush=True)
+                name = f"{state}_{size[0]}x{size[1]}"
+                print(f"{name} ...", flush=True)
+                row = compare(size, state, Path(directory))
+                rows.append((name, *map(row.get, COLUMNS)))
                 ratios[name] = round(row.pop("ratio"), 1)
                 figures |= {f"{name}_{key}": round(value, 3) for key, value in row.items()}
-    points = list(curve())
-    print("\nresources on the lost node, ms for what belongs to them, ms for everything")
-    for count, part, whole in points:
-        print(f"{count:>14} {part * 1e3:8.1f} {whole * 1e3:8.1f}")
-        figures[f"replan_{count}_ms"] = round(part * 1e3, 2)
-    print("\nunits on nodes, in chains of: ms for one unit, for a lost node, for all")
-    for cluster in AGENTS:
-        spent = agent(*cluster)
-        print(f"{cluster[1]:>5} on {cluster[0]:>2}, {cluster[2]:>2}:", *(
-            f"{spent[key]:8.1f}" for key in ("nothing", "lost", "all")
-        ))  # fmt: skip
-        name = "x".join(map(str, cluster))
-        figures |= {f"agent_{key}_{name}_ms": round(value, 2) for key, value in spent.items()}
-    options.output.mkdir(parents=True, exist_ok=True)
-    (options.output / "planner.svg").write_text(draw(points))
-    print(json.dumps({"bench": "planner", "ratios": ratios, "figures": figures}))
+    print(*table(("cluster", *COLUMNS.values()), rows), last_line("planner", figures, ratios), sep="\n")
+    return 0
+
+
+def main() -> int:
+    """Run the benchmark."""
+    parser = command.make_parser("bench-planner", "What a plan costs.", "bench")
+    parser.add_argument("--resources", type=int, default=SIZES[-1][1], help="leave out larger clusters")
+    return command.run(parser, measure)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -2,7 +2,7 @@
 """The charts of the benchmarks, drawn with matplotlib. Needs no display."""
 
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -46,17 +46,13 @@ def dots(comparison: Comparison) -> Figure:
     return figure
 
 
-def curves(
-    title: str, labels: tuple[str, str], x: Sequence[float], y: Mapping[str, Sequence[float]]
-) -> Figure:
-    """Draw one line per item of ``y``; ``labels`` name the two axes."""
+def curve(title: str, labels: tuple[str, str], points: Mapping[int, float]) -> Figure:
+    """Draw a line through points, given as x -> y; ``labels`` name the two axes."""
     figure = Figure(figsize=(_WIDTH_INCHES, 4), layout="constrained")
     axes = figure.subplots()
-    for name, values in y.items():
-        axes.plot(x, values, marker="o", label=name)
+    axes.plot(list(points), list(points.values()), marker="o", color=_COLOURS[OURS])
     axes.set(title=title, xlabel=labels[0], ylabel=labels[1], xlim=(0, None), ylim=(0, None))
     axes.grid(alpha=0.3)
-    axes.legend()
     return figure
 
 
