@@ -95,7 +95,7 @@ bench-planner: charts ## what the leader's plans cost, and import cib's against 
 bench-failover: charts deb ## time until what a lost node ran is up elsewhere, against Pacemaker (6 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.failover --output $(BUILD)/bench
 
-bench-log: charts ## the ordered log against etcd: throughput, latency, and the gap when the leader dies (2 minutes)
+bench-log: charts ## the ordered log against etcd: throughput, latency, and the gap when the leader dies (3 minutes)
 	@PYTHONPATH=src:tools $(PYTHON) -B -m bench.log --output $(BUILD)/bench
 
 bench-ordering: charts deb ## starts over three nodes against plain systemd on one, and what 1,000 units cost (3 minutes)

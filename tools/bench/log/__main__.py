@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-log``: the embedded log and etcd take the same entries in turn, and lose their leader.
+"""``make bench-log``: the embedded log and etcd commit the same entries in turn, and lose their leader.
 
-Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. Exit status 0 when
-everything could be measured, 1 otherwise, those of synodctl(1) when it could not begin. Where Debian's etcd
-cannot be had, it says so and measures the embedded log alone. Everything goes down whatever happens, also
-on SIGTERM and Ctrl-C; what a SIGKILL leaves is removed by the next run.
+The embedded log is timed twice: "synod" is the path that the agent ships, and gives the ratios of the last
+line; "driver" is the log's asyncio driver. Without Debian's etcd the tool says so and times only these two.
+Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0,
+or that of synodctl(1) after a failure. The hosts are removed also on SIGTERM and Ctrl-C; after a SIGKILL the
+next run removes them.
 """
 
 import sys
@@ -16,7 +17,7 @@ from typing import Final
 from bench.log import etcd
 from bench.log.figures import GAP, PAUSE, PROPOSERS, Figures, p50, p99, throughput
 from bench.log.hosts import make_hosts
-from bench.log.ours import Ours
+from bench.log.ours import Driver, Ours
 from bench.log.system import System
 from bench.log.workload import ENTRY_BYTES
 from harness import chart, command
@@ -42,7 +43,10 @@ def _measure(rounds: int, seconds: float, output: Path) -> int:
     begin, absence = time.monotonic(), ""
     figures = Figures()
     with ExitStack() as stack:
-        systems: list[System] = [Ours(stack.enter_context(make_hosts("blo")))]
+        systems: list[System] = [
+            Ours(stack.enter_context(make_hosts("blo"))),
+            Driver(stack.enter_context(make_hosts("bld"))),
+        ]
         try:
             server = etcd.program(output / "etcd")
             systems.append(etcd.Etcd(stack.enter_context(make_hosts("ble")), server))

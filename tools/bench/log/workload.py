@@ -11,7 +11,10 @@ import json
 import sys
 import time
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Final
+
+from synod.base.ids import NodeName
 
 ENTRY_BYTES: Final = 256
 WARM_UP_SEC: Final = 0.3
@@ -20,6 +23,12 @@ PROBE_SEC: Final = 0.01
 """Between two writes while it is watched how long there are none."""
 
 Write = Callable[[bytes], Awaitable[object]]
+
+
+def arguments() -> tuple[Path, dict[NodeName, str]]:
+    """Parse the arguments of a member, ``DISK NODE=ADDRESS...``."""
+    pairs = (word.split("=") for word in sys.argv[2:])
+    return Path(sys.argv[1]), {NodeName(name): address for name, address in pairs}
 
 
 async def serve(write: Write, role: Callable[[], str], failures: tuple[type[Exception], ...]) -> None:

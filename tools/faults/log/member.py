@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
+from bench.log.workload import arguments
 from faults.log.clients import Clients, Copy
 from faults.log.histories import HistoryWriter
 from synod.base.errors import NotQuorateError
@@ -98,9 +99,7 @@ async def serve(make: Make, place: Path, addresses: Addresses, asked: Asked) -> 
 
 def main(make: Make, asked: Asked = leads) -> None:
     """Run one member."""
-    addresses = {NodeName(name): address for name, _, address in
-                 (word.partition("=") for word in sys.argv[2:])}
-    asyncio.run(serve(make, Path(sys.argv[1]), addresses, asked))
+    asyncio.run(serve(make, *arguments(), asked))
 
 
 if __name__ == "__main__":

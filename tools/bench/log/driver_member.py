@@ -1,12 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One member of the embedded log as a program, with its proposers inside: that is how the agent has it.
+"""One member of the embedded log behind its asyncio driver, which the agent does not use; with proposers.
 
-``python3 -m bench.log.member DISK NODE=ADDRESS...``: the disk holds this node's identity and, below log/,
-its entries; all nodes found the log together.
+``python3 -m bench.log.driver_member DISK NODE=ADDRESS...``: the disk holds this node's identity and, below
+log/, its entries. All nodes found the log together.
 """
 
 import asyncio
-import sys
 from pathlib import Path
 from typing import Final
 
@@ -46,5 +45,4 @@ async def main(disk: Path, addresses: dict[NodeName, str]) -> None:
 
 if __name__ == "__main__":
     uvloop.install()
-    asyncio.run(main(Path(sys.argv[1]), {NodeName(name): address for name, _, address in
-                                         (word.partition("=") for word in sys.argv[2:])}))
+    asyncio.run(main(*workload.arguments()))
