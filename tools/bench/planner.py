@@ -198,7 +198,7 @@ def compare(size: tuple[int, int], state: str, directory: Path) -> dict[str, flo
 
 
 def agent(nodes: int, count: int, chain: int, share: int = 0) -> dict[str, float]:
-    """Return the ms of the leader's plans: ``all`` units to place, ``nothing`` to do for one, a node ``lost``.
+    """Return the leader's ms for placing ``all`` units, for ``nothing`` to do, and for a ``lost`` node.
 
     The lost node ran ``share`` chains; by default as many as the others.
     """

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The same units and the same events twice: on one node with [Unit], over three with [X-Synod]."""
+"""Runs the same units and events twice: on one node with [Unit], and over three with [X-Synod]."""

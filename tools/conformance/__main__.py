@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make conformance``: the matrix on real nodes, first on one without a cluster, then on the three of one.
+"""``make conformance``: runs the matrix on one real node without a cluster, then on a cluster of three.
 
-Prints every cell that differs, with the reason if there is one, and as the last line one JSON object. Both
-outcomes go to build/conformance/. Exit status 1 when a cell differs without a reason. With ``--record`` only
-the one node is played, and becomes what tests/scenarios/test_conformance.py holds the simulated cluster to.
+Prints every cell that differs, with the reason if it is intended, and as the last line one JSON object. Both
+sets of outcomes go to build/conformance/. The exit status is 1 if a cell differs without a reason.
+``--record`` runs only the single node, and saves the outcomes that the simulated cluster is tested against.
 """
 
 import argparse

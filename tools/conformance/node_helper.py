@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Runs inside a node: does many things at once there, since each look from outside costs a process.
+"""Runs inside a node and does many tasks in one call, because each call from outside costs a process.
 
-Reads ``[WORD, ARGUMENTS...]`` for each from standard input, as JSON, and writes what came of them in the
-same order. Imports nothing of the package, and works with any Python that Debian has.
+Reads a JSON list of ``[TASK, ARGUMENTS...]`` from standard input, and writes the results in the same order.
+Imports nothing from Synod, and works with every Python that Debian has.
 """
 
 import json

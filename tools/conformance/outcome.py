@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whether a cell came out the same in both worlds, and if not, why that is as it should be."""
+"""The outcome of a cell: its comparison between one node and the cluster, and its file format."""
 
 import itertools
 import json

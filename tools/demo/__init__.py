@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make demo``: a cluster of three nodes keeps Synod's promises before your eyes."""
+"""``make demo``: shows Synod's guarantees live on three nodes, and checks each of them."""

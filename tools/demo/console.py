@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tells the recording while it happens: what was typed, what came of it, how long it took, every verdict.
+"""Prints the demo as it runs: commands, their results and times, and the result of every check.
 
-The only printer of the demo. A promise that is broken ends the demo; nothing else is decided here.
+A promise is a guarantee of Synod that the demo checks. The first broken promise ends the demo.
 """
 
 import textwrap
@@ -36,7 +36,7 @@ class Console:
 
     @property
     def scenario(self) -> Scenario:
-        """The scenario that is on."""
+        """The running scenario."""
         return self._recording.scenarios[-1]
 
     def heading(self, text: str) -> None:
@@ -51,7 +51,7 @@ class Console:
         self.heading(f"{self.scenario.number}  {title}")
 
     def end(self, usec: int) -> None:
-        """End the scenario that is on."""
+        """End the running scenario."""
         self.scenario.end = usec
 
     def step(self, text: str, seconds: float) -> None:

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scenarios in which something is lost without warning: agents, and the power of a node.
+"""Scenarios with failures: killed agents, and a node that loses its power.
 
-What the client outside saw is counted from its own words; what ran where, from journals and from what was
-seen of the nodes' processes and addresses, never from what the cluster says of itself.
+The evidence is the client's own log, the journals, and the nodes' processes and addresses; it is never the
+cluster's own status.
 """
 
 from collections.abc import Sequence

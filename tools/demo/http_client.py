@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A client that asks for a page twenty times a second and writes down, as lines of JSON, what came of it.
+"""Requests a page twenty times a second, and prints the result of each request as a line of JSON.
 
-Runs outside the nodes as a program of its own (``http_client.py URL``) until it is ended. It asks at its
-own pace, whether the requests before were answered or not: a slow answer does not hide that there was none.
-Decides nothing: a request that failed may be just what was promised.
+``python3 http_client.py URL`` runs outside the nodes until it is terminated. It does not wait for earlier
+replies, so that a slow reply cannot hide an outage.
 """
 
 import http.client

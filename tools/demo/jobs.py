@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scenarios in which units start and stop as somebody asked: order, places, data, reasons.
+"""Scenarios in which an administrator starts and stops units: order, placement, data, error messages.
 
-Each types what an administrator types and holds the nodes' journals to what Synod promises. The order of
-things is never taken from what was waited for here, only from the time stamps that PID 1 of each node has
-given.
+Each runs the administrator's commands and checks the nodes' journals. The order of events comes only from
+the timestamps of each node's PID 1.
 """
 
 from dataclasses import replace

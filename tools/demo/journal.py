@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The demo's reading of the nodes' journals: what systemd did to its units, what Synod said of a node.
-
-Nothing here knows what ought to have happened.
-"""
+"""Parses the nodes' journals for the demo: systemd's messages on its units, and Synod's on nodes."""
 
 import re
 from collections.abc import Iterable, Sequence

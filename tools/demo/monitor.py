@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Looks at all nodes ten times a second, from outside: where does a program run, who has an address?
+"""Samples all nodes ten times a second, from outside: where a program runs, and which node has an address.
 
-Neither Synod nor systemd is asked: processes and addresses are the kernel's (proc(5)). Decides nothing
-about where they ought to be.
+The source is the kernel (proc(5)); neither Synod nor systemd is asked.
 """
 
 import itertools

@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is remembered of a demo: frozen values, filled in while it runs and drawn when it is over.
+"""The recording of a demo: filled in while it runs, and drawn as a timeline afterwards.
 
-All times are microseconds of the machine's real-time clock, which the nodes share: times of different nodes
-can be compared. Decides nothing.
+Times are microseconds of CLOCK_REALTIME, which all nodes share, so times of different nodes are comparable.
 """
 
 from dataclasses import dataclass, field
@@ -38,7 +37,7 @@ class Moment:
 
 
 class Change(Enum):
-    """What became of a node as a whole."""
+    """A new state of a node."""
 
     POWER_LOST = "loses its power"
     POWER_BACK = "has power again"
@@ -53,7 +52,7 @@ class Change(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mark:
-    """A change that a node took."""
+    """A change of a node's state."""
 
     usec: int
     node: str
@@ -105,7 +104,7 @@ class Gap:
 
 @dataclass(slots=True, kw_only=True)
 class Scenario:
-    """One scene, with what it has shown."""
+    """One scenario, with its commands and the results of its checks."""
 
     number: int
     title: str

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The programme: which scenario follows which."""
+"""The demo's scenarios, in the order in which they run."""
 
 from collections.abc import Callable
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What all scenarios share: the testbed, the console, and promises that are made more than once."""
+"""The state that all scenarios share, and the checks that several of them make."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field

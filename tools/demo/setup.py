@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an administrator does once: found a cluster, fill a database, hand units to the cluster.
+"""The administrator's one-time steps: form a cluster, fill a database, annotate the units.
 
-PostgreSQL is the distribution's own package with its own unit; the cluster gets hold of it by a drop-in of
-two lines.
+PostgreSQL is Debian's own package with its own unit; a drop-in of two lines puts it under the cluster.
 """
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A known load beside the nodes of a lab."""
+"""Busy loops that compete with the nodes of a lab for the processors."""
 
 import contextlib
 import os

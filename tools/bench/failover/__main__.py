@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make bench-failover``: Synod and Pacemaker lose nodes and services in turn, on the same kind of nodes.
 
-Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. Exit status 0 when
-everything could be measured and Synod never ran a copy too many, 1 otherwise, those of synodctl(1) when it
-could not begin. Where Debian's packages of Pacemaker cannot be had, it says so and measures Synod alone. The
-labs go down whatever happens, also on SIGTERM and Ctrl-C; what a SIGKILL leaves is removed by the next run.
+Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0
+if everything was measured and Synod never ran a unit twice, 1 otherwise, and that of synodctl(1) if the run
+could not begin. Without Debian's packages of Pacemaker the tool says so and measures Synod alone. The labs
+are removed also on SIGTERM and Ctrl-C; after a SIGKILL the next run removes them.
 """
 
 import argparse

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A client that asks an IPv4 address for an echo every 10 ms and writes down when a reply came.
+"""Pings an IPv4 address every 10 ms, and prints the time of each reply.
 
-Runs outside the nodes as a program of its own (``python3 client.py ADDRESS``) until it is ended; prints
-microseconds of the real-time clock, a line each. It keeps no connection and decides nothing: that nobody
-answers may be just what is measured. See RFC 792 for the packets.
+``python3 client.py ADDRESS`` runs outside the nodes until it is terminated. Each line is a time in
+microseconds of CLOCK_REALTIME. RFC 792 describes the packets.
 """
 
 import contextlib

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The pair kept up by Pacemaker and Corosync, Debian's packages with their defaults.
+"""Pacemaker and Corosync, from Debian's packages, as one of the compared systems.
 
-Not the packages' defaults are: the nodes' list; stickiness, since nothing of ours moves back by itself
-either; the interval of the monitors, which has no default; and stonith-action=off, so that no node boots
-while the clock runs. Written with Pacemaker's own low-level tools (cibadmin(8), crm_attribute(8)).
+Four settings differ from the defaults: the node list; stickiness, because Synod does not move units back
+either; the monitor interval, which has no default; and stonith-action=off, so that no node boots during a
+measurement. They are set with cibadmin(8) and crm_attribute(8).
 """
 
 import xml.etree.ElementTree as ET

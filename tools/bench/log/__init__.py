@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-log``: how fast the ordered log is, and how long it stands still, here and with etcd."""
+"""``make bench-log``: throughput, latency and failover time of the embedded log and of etcd."""

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Machines that are nothing but a cable and a power switch, for programs of the host.
+"""Hosts for the log's members: a network namespace and a control group each, in which nothing boots.
 
-They have the same bridge, namespaces and control groups as the lab's nodes, but nothing boots. What one
-hosts leaves when it is killed itself is removed by the next.
+They use the same bridge and power switch as the lab's nodes, and run programs of this machine. If a run is
+killed, the next one removes its hosts.
 """
 
 import os

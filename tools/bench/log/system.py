@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A log on three machines, whichever engine orders it, and one proposer program on each of them."""
+"""The base class of the compared logs: three hosts, each with a program that proposes entries."""
 
 import json
 import os
@@ -29,11 +29,11 @@ _LOOPS: Final = 2
 """Of each machine: as many as there are processors where this is usually run."""
 _SETTLE_SEC: Final = 0.5
 _ANSWER_SEC: Final = 60.0
-"""More than any order takes."""
+"""More than any request takes."""
 
 
 class System(ABC):
-    """One system, from start() until its hosts ends."""
+    """One system, from start() until its hosts are removed."""
 
     name: ClassVar[str]
     """As in the table."""
@@ -67,7 +67,7 @@ class System(ABC):
         """Return the leader, empty if the machines do not agree on one."""
 
     def load(self, proposers: int, seconds: float) -> dict[str, float]:
-        """Let proposers write on the leader's machine; see orders.load."""
+        """Let proposers write on the leader's machine; see workload.load."""
         answer: dict[str, float] = self.request(self.leader(), f"load {proposers} {seconds}")
         return answer
 
@@ -114,14 +114,14 @@ class System(ABC):
     # Proposers
 
     def start_proposer(self, node: str, module: str, *words: str, stderr: IO[bytes] | None = None) -> None:
-        """Start the program that takes orders on a machine; it finds the modules that are found here."""
+        """Start the program that serves requests on a host, with the module path of this process."""
         environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
         self._proposers[node] = self.hosts.run(
             node, (sys.executable, "-B", "-m", module, str(self.hosts.disk(node)), *words), env=environment,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True)
 
     def request(self, node: str, words: str) -> Any:
-        """Give an order and return its answer."""
+        """Send a request to a proposer, and return its reply."""
         self._send(node, words)
         return self._receive(node)
 
@@ -134,7 +134,7 @@ class System(ABC):
     def _receive(self, node: str) -> Any:
         proposer = self._proposers[node]
         assert proposer.stdout is not None
-        # There is one line for each order, so none waits in the buffer.
+        # There is one line for each request, so none waits in the buffer.
         if not select.select([proposer.stdout], [], [], _ANSWER_SEC)[0]:
             raise TimedOutError(f"{self.name}: the proposer on {node} does not answer")
         line = proposer.stdout.readline()
@@ -143,7 +143,7 @@ class System(ABC):
         return json.loads(line)
 
     def log_tail(self, node: str) -> str:
-        """Return how a message ends that tells of a proposer's end."""
+        """Return the end of the error message for a proposer that has exited."""
         del node
         return ", see above"
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a proposer on a machine does for the benchmark, whichever log it writes to.
+"""The load that a proposer program puts on a log, whichever log it is.
 
-Orders come on standard input, a line each; every answer is a line of JSON. All times are seconds of
-CLOCK_MONOTONIC, which the machines share.
+Requests come on standard input, one per line; each reply is a line of JSON. Times are seconds of
+CLOCK_MONOTONIC, which all hosts share.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ def arguments() -> tuple[Path, dict[NodeName, str]]:
 
 
 async def serve(write: Write, role: Callable[[], str], failures: tuple[type[Exception], ...]) -> None:
-    """Carry out orders until there are no more; ``failures`` are what a write may raise."""
+    """Serve requests until standard input ends; ``failures`` are what a write may raise."""
     loop = asyncio.get_running_loop()
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         match line.split():

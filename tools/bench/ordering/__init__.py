@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-ordering``: what a dependency costs when it reaches another node, against systemd on one."""
+"""``make bench-ordering``: the cost of a dependency across nodes, against plain systemd on one node."""

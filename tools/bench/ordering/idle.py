@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What annotated units cost a node on which nothing happens, by the kernel's own figures."""
+"""Measures the processor time and memory that annotated units cost an idle node, from /proc."""
 
 import os
 import time

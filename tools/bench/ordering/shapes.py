@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is started: units that do nothing, and depend on each other in several shapes. Pure.
+"""The benchmark's units: oneshots that do nothing, and depend on each other as a chain or a fan. Pure.
 
-Each has two spellings of the same dependencies: keys of [Unit] for one node by itself, keys of [X-Synod] for
-three, where every unit has another node than the one that it needs.
+Each unit has two files with the same dependencies: in [Unit] for a single node, and in [X-Synod] for three
+nodes, where a unit and its provider are on different nodes.
 """
 
 from collections.abc import Sequence

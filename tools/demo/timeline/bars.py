@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a lane of the picture holds: commands, changes of its node, states of units, requests.
+"""Draws the contents of a lane: commands, state changes of its node, states of units, and requests. Pure.
 
-Whatever has words is a label; labels of one lane are stacked, so that none covers another. Pure.
+The labels of a lane are stacked, so that none covers another.
 """
 
 from collections.abc import Iterable, Sequence

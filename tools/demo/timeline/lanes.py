@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""From moments to what a picture shows: which state lasted how long, where a label fits.
-
-Pure functions; the drawing is ``demo.timeline``.
-"""
+"""Computes the geometry of the timeline: how long each state lasted, and where a label fits. Pure."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

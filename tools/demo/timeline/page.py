@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Draws a recording as one SVG: the whole run on top, then each scenario on a time scale of its own.
+"""Draws a recording as one SVG: the whole run on top, then each scenario on its own time scale.
 
-A lane for each node shows what was typed there, in which state the units were, and when the node was off;
-the last lane shows which requests of the client outside were answered. Yellow marks the evidence for an
-order. Needs nothing but the recording.
+Each node has a lane with its commands, the states of its units, and the times when it was off. The last lane
+shows which requests of the outside client were answered. Yellow marks the evidence for an ordering.
 """
 
 from collections.abc import Sequence

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the picture looks like: sizes, colours, and the legend that explains them."""
+"""Sizes, colours and legend of the timeline."""
 
 from typing import Final
 

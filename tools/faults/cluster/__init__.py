@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Recorded fault runs on real nodes."""
+"""``make faults``: recorded faults on a cluster of real nodes."""

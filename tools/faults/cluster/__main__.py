@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make faults``: real nodes lose power, links, agents and time, again and again, and a witness records it.
+"""``make faults``: real nodes lose power, links, agents and processor time, again and again.
 
-Every run ends with a look at all stamps: no unit may ever have run twice at once, what must not move has not
-moved, and the pair is active again within the bound that ``synodctl bounds`` gave before. The runs go to
-build/faults/runs.jsonl; prints a table and, as the last line, one JSON object. Exit status 0 when all runs
-were good, 1 when one was not.
+After each run the units' timestamps are checked: no unit ran twice at once, no unit moved that had to stay,
+and both units were active again within the bound of ``synodctl bounds``. The runs go to
+build/faults/runs.jsonl. Prints a table and, as the last line, one JSON object. The exit status is 0 if all
+runs were good, and 1 otherwise.
 """
 
 import argparse

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make faults-log``: members of the ordered log lose power, links, time and room, while clients use it.
+"""``make faults-log``: members of the log lose power, links, time and disk space while clients use it.
 
-Every run ends with a look at all histories: there is an order that explains every answer, all nodes have the
-same log, and every write that was acknowledged is in it. The runs go to build/faults-log/runs.jsonl, and
-the histories of a bad one beside it; prints a table and, as the last line, one JSON object. Exit status 0
-when all runs were good, 1 when one was not. The same seed has the same faults, not the same timing.
+After each run the clients' histories are checked: they are linearizable, all nodes have the same log, and it
+holds every acknowledged write. The runs go to build/faults-log/runs.jsonl, with the histories of bad runs
+beside it. Prints a table and, as the last line, one JSON object. The exit status is 0 if all runs were good,
+and 1 otherwise. A seed fixes the faults, but not their timing.
 """
 
 import argparse

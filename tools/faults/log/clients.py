@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Clients on one node that use a few registers in the log, and write down what they were told.
+"""The clients of one node: they read and write a few registers in the log, and record each call.
 
-The registers are those of the simulator, and so is what is asked of them. A client that learns nothing of an
-outcome asks again under the same request id, and gives up after a while.
+Registers and calls are those of the simulator. If the outcome of a call is unknown, the client retries with
+the same request id, a limited number of times.
 """
 
 import asyncio

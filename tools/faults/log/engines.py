@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The engines that are put on the members: what runs on a machine, and who leads."""
+"""The two backends under test, the embedded log and etcd: their processes, and their leader."""
 
 import subprocess
 from pathlib import Path

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One user of a log that etcd orders, with clients beside it; arguments and orders are those of member.py.
+"""One member of a log that is kept in etcd, with clients; arguments and requests are those of member.py.
 
-It asks the etcd of its own machine first.
+It tries the etcd server on its own host first.
 """
 
 import asyncio

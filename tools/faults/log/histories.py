@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Histories that outlive who writes them, and the verdict on those of one run.
+"""Records the clients' histories so that they survive a kill, and checks the histories of a run.
 
-A call is written down before it is made, as one whose outcome is unknown, and once more when it is answered.
-So nothing is missing when a client is killed. The file is on a disk of the host, which loses no power.
+A call is written before it is made, with an unknown outcome, and again when it is answered. The file is on a
+disk of this machine, which a simulated power loss does not affect.
 """
 
 import json
@@ -82,7 +82,7 @@ def faults(operations: Iterable[Operation], sums: Mapping[str, Sum]) -> Iterator
     try:
         refusal = check(operations, specify, None)
     except UndecidedError as error:
-        yield f"the histories were not judged: {error}"
+        yield f"the histories were not checked: {error}"
     else:
         if refusal is not None:
             yield str(refusal)

@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What can happen to the members of a log, one function each: it returns when nothing more is to come.
+"""The faults of ``make faults-log``, one function each; it returns when the fault is complete.
 
-Each gets the members, the node that it is for, and the rng of this run. What is undone at the end is the
-recorder's business.
+Each gets the members, the target node, and the run's random generator. The recorder repairs afterwards.
 """
 
 import random

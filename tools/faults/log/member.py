@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One member of the embedded log with clients beside it, as a program that takes orders.
+"""One member of the embedded log, with clients, as a program.
 
-``python3 -m faults.log.member PLACE NODE=ADDRESS...``: orders come on standard input, a line each; every
-answer is a line of JSON.
+``python3 -m faults.log.member PLACE NODE=ADDRESS...``: requests come on standard input, one per line; each
+reply is a line of JSON.
 """
 
 import asyncio
@@ -73,7 +73,7 @@ async def _catch_up(log: Driver) -> None:
 
 
 async def serve(make: Make, place: Path, addresses: Addresses, asked: Asked) -> None:
-    """Take part, and carry out orders until there are no more."""
+    """Take part in the log, and serve requests until standard input ends."""
     identity = load_identity(place / "tls")
     log = make(place, identity, addresses)
     log.start()

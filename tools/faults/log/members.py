@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Three members of the ordered log, each with a disk, a cable and a power switch of its own.
+"""Three members of the log, each with its own disk, link and power switch, and the faults that hit them.
 
-The machines are those of the benchmark: nothing boots, so a node is back a second after a power cut, and the
-cut takes along what was not synced, which a container cannot do: its page cache is the host's.
+They run on the hosts of bench-log. Nothing boots, so a node is back a second after a power loss. A power
+loss drops unsynced data, which it cannot do in a container, whose page cache is the host's.
 """
 
 import os

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Makes things happen to one log, and writes down what came of it."""
+"""Injects faults into one log, checks the histories, and records each run."""
 
 import random
 import time

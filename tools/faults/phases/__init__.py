@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Every fault in every phase of a dependency, on real nodes and in the simulator.
 
-What BlueChi fails at on the same test bed, and where it is held against this cluster (``PHASE x FAULT`` is a
-cell of the matrix, the others are tests in tests/nodes):
+The failures of BlueChi on the same test bed, and where Synod is tested for each (``PHASE x FAULT`` is a cell
+of the matrix; the others are tests on real nodes):
 
 the provider goes down first when it is stopped
     stopping x kill-leader, jobs/test_start_stop::test_stop_of_the_provider_stops_the_dependant_first

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make faults-phases``: every fault in every phase of a dependency, on real nodes.
+"""``make faults-phases``: injects every fault in every phase of a dependency, on real nodes.
 
-Prints a table, what was wrong, and as the last line one JSON object; the cells go to
-build/faults-phases/cells.jsonl, with the journals of the nodes where a cell is wrong. Exit status 1 then.
+Prints the violations, a table, and as the last line one JSON object. The cells go to
+build/faults-phases/cells.jsonl. After a violation the nodes' journals are saved beside it, and the exit
+status is 1.
 """
 
 import argparse

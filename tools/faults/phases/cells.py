@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The matrix: in which phase of a dependency what goes wrong, and what has to come of it. Pure.
+"""The matrix of phases of a dependency and faults, with the expected outcome of each cell. Pure.
 
-Each phase has units of its own, so that one fault meets all phases at once. *db* runs on one node, what
-depends on it on another one; a third one looks on, and leads where nothing else is said. However a fault
-ends a command, the wishes stay as the phase says, and so does what runs once all is repaired; what happens
-until then is said below, with the rule that says so.
+Each phase has its own units, so that one fault hits all phases at once. *db* runs on one node and its
+dependents on another; the third node leads unless the fault names a leader. However a fault ends a command,
+the phase fixes the desired states, and the units that run after the repair. ``expected`` gives the units
+that run during the fault, with the rule that requires it.
 """
 
 from dataclasses import dataclass
@@ -71,7 +71,7 @@ class Phase:
     takes_sec: int = 0
     """What the commands take at least from then on."""
     after: tuple[str, ...] = ALL
-    """What runs when everything is repaired; no wish but db's can have been taken back."""
+    """The units that run after the repair; only db's desired state can have become stopped."""
 
     def unit(self, role: str) -> str:
         """Name the phase's unit of a role."""
@@ -184,7 +184,7 @@ _EXPECTED: Final = {
     PROVIDER: {
         (LATE, WAITING): Expected(
             runs=(), is_refused=True, within_sec=_REFUSED_SEC,
-            rule="DependencyTimeoutSec=: the start fails at the latest then, and the wish stays"),
+            rule="DependencyTimeoutSec=: the start fails at the latest then, and the desired state stays"),
         (RUNNING,): Expected(
             runs=(WEB,), is_stop_ordered=False,
             rule="Requires= runs on as after a crash, BindsTo= does not (safety.md 5.1)"),
@@ -201,7 +201,7 @@ _EXPECTED: Final = {
     DEPENDENT: {
         (LATE, WAITING): Expected(
             runs=(DB, AID), is_refused=True, within_sec=_REFUSED_SEC,
-            rule="DependencyTimeoutSec=: the start fails at the latest then, and the wish stays"),
+            rule="DependencyTimeoutSec=: the start fails at the latest then, and the desired state stays"),
         (RUNNING, RETURNING): Expected(
             runs=(DB, AID), rule="a provider does not depend on what needs it"),
         (STOPPING,): Expected(

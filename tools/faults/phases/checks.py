@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What came of a phase under a fault, and what of that ought not to be. Pure."""
+"""The outcome of a phase under a fault, and the checks on it. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -58,7 +58,7 @@ class Outcome:
     restarted: tuple[str, ...]
     """What ran before, meanwhile and afterwards, and not all the time."""
     stopped: tuple[str, ...]
-    """What is wished to be stopped."""
+    """The units whose desired state is stopped."""
     revived: tuple[str, ...]
     """What ran once db had been started again."""
     left: tuple[str, ...]
@@ -84,7 +84,7 @@ def complaints(phase: Phase, fault: Fault, outcome: Outcome) -> list[str]:
             found.append(f"{BOUND} ran on for more than {LOSS_SEC:g} s without {DB}")
     stopped = (DB,) if phase is STOPPING else ()
     if outcome.stopped != stopped:
-        found.append(f"{_units(outcome.stopped)} is wished to be stopped, not {_units(stopped)}")
+        found.append(f"{_units(outcome.stopped)} has the desired state stopped, not {_units(stopped)}")
     if set(outcome.revived) != set(ALL):
         found.append(f"{_units(outcome.revived)} ran once {DB} was started again, not {_units(ALL)}")
     found += [f"left behind: {text}" for text in outcome.left]

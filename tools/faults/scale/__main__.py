@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make faults-crowd``: no node is reset and no unit disturbed because there are many of them.
+"""``make faults-crowd``: checks that a large number of units resets no node and disturbs no unit.
 
-Prints a table and, as the last line, one JSON object. It ends at the first event after which something is
-wrong, with exit status 1. The journals of the nodes go to build/faults-crowd/.
+Prints a table and, as the last line, one JSON object. Stops with exit status 1 after the first event that
+leaves something wrong. The journals of the nodes go to build/faults-crowd/.
 """
 
 import argparse

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What ran before an event against what runs after it. Pure."""
+"""Compares the units that ran before an event with those that run after it. Pure."""
 
 from collections import Counter
 from collections.abc import Collection, Mapping

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Decides from what systemd wrote, and from when nodes lost power, whether a unit ever ran twice at once.
+"""Decides from systemd's messages and the recorded power losses whether a unit ever ran twice at once.
 
-A copy counts from the moment systemd begins to start it, since from then on it may touch data, until systemd
-says that it is gone or its node has lost power. All times are microseconds of the one clock that the nodes
-share. Refuses to know who was right to start what.
+A copy exists from the moment systemd begins to start it, because it may touch data from then on, until
+systemd reports it gone or its node loses power. Times are microseconds of the clock that all nodes share.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the nodes' own journals say about units, read from outside: it survives the node that wrote it.
+"""Builds journalctl commands for the journal on a node's disk, and parses their output.
 
-PID 1 stamps its messages itself, hence the order of two of them does not depend on when journald got to
-them. The identifiers are systemd's (sd-messages.h). Knows nothing of clusters.
+The journal can be read while the node is off. PID 1 timestamps its own messages, so their order does not
+depend on when journald processed them. The message ids are those of systemd (sd-messages.h).
 """
 
 import json

@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A client on the lab's network, outside the nodes: a program of its own that writes down lines as it goes.
-
-Decides nothing about what the client asks, or what it ought to see.
-"""
+"""Runs a client program on the lab's network, outside the nodes, and reads the lines that it prints."""
 
 import subprocess
 import sys

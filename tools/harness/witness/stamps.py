@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The witness: when each copy of a unit ran, by its own word and the one clock of all nodes.
+"""A service that writes timestamps while it runs, and the reader of these timestamps.
 
-Every copy stamps its node's disk many times a second, from its first instruction until it is gone; what it
-wrote is read from outside, also where the node is off, cut off or was reset. No part of Synod or systemd is
-believed.
+Every copy appends the time to a file on its node's disk, from its first instruction to its last. The files
+are read from outside, also while the node is off or cut off. This evidence trusts neither Synod nor systemd.
 """
 
 from dataclasses import dataclass

@@ -95,7 +95,7 @@ def test_nothing_is_wrong_with_what_is_as_it_should_be() -> None:
         ({"answers": (Answer(node=OTHER, status=None, took_sec=1.0),)}, "node3 had no answer within"),
         ({"meanwhile": (DB, AID)}, "aid, db ran meanwhile, not aid, bound, db, web"),
         ({"after": ()}, "nothing ran afterwards"),
-        ({"stopped": (WEB,)}, "web is wished to be stopped, not nothing"),
+        ({"stopped": (WEB,)}, "web has the desired state stopped, not nothing"),
         ({"revived": (DB,)}, "db ran once db was started again"),
         ({"left": ("node2: synod-gate@x is activating",)}, "left behind: node2: synod-gate@x is activating"),
         ({"steps": tuple(steps("web up"))}, "web started while db was down"),
