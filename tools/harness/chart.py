@@ -35,12 +35,13 @@ def dots(comparison: Comparison) -> Figure:
                       transform=axes.get_yaxis_transform())
         if comparison.is_logarithmic:
             axes.set_xscale("log")
+            axes.xaxis.set_major_formatter(f"{{x:g}} {measure.unit}")
         else:
             axes.set_xlim(0, 1.05 * max(map(max, found.values())) or 1)
+            axes.xaxis.set_major_formatter(lambda value, _: comparison.show(value))
         axes.set_title(measure.text, loc="left", fontsize="medium")
         axes.set_yticks(range(len(found)), list(found))
         axes.set_ylim(len(found) - 0.5, -0.5)
-        axes.xaxis.set_major_formatter(lambda value, _: comparison.show(value))
         axes.grid(axis="x", alpha=0.3)
         axes.spines[["top", "right", "left"]].set_visible(False)
     return figure
