@@ -148,7 +148,7 @@ def ours(size: tuple[int, int], state: str) -> tuple[float, float, dict[str, str
 
 def starts(found: Plan) -> dict[str, str]:
     """Return which resources start where."""
-    return {deed.resource: deed.node for deed in found.actions if deed.task == "start"}
+    return {one.resource: one.node for one in found.actions if one.task == "start"}
 
 
 def run(*argv: str | Path) -> tuple[float, float, str]:

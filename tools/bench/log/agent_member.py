@@ -60,7 +60,8 @@ class Agent:
         self._streams = Streams(identity, others, None, self._feed, lambda: not node.view.is_registered)
         self._executor = Executor(
             node=me.name, boot=boot, log=self._log, streams=self._streams, clients=self, jobs=None,
-            gate_files=None, journal=None, activation_filter=None, watchdog=None, fencer=None, left=None, log_closed=None,
+            gate_files=None, journal=None, activation_filter=None, watchdog=None,
+            fencer=None, left=None, log_closed=None,
         )  # fmt: skip
         self._host = Host(node, self._perform, events.Tick())
         self._streams.start(me.address, PORT)
