@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make bench-planner``: the processor time of a plan, for both front ends of the planner.
 
-The first table times the planner that the leader runs (planner/units): after an entry that touches one unit,
-after the loss of a node, and with all units to place. The chart shows how a node's loss grows with the units
-that it ran.
-
-The second table times the Pacemaker front end, which only ``synodctl import cib`` runs, against Debian's
+The first table times the Pacemaker front end, which only ``synodctl import cib`` runs, against Debian's
 crm_simulate. Both plan the same generated clusters: chains of ten resources, each ordered after and
 colocated with the one before. ``cold`` starts everything, ``steady`` has nothing to do, ``lost`` has lost
 the first node. crm_simulate parses XML every time, so the table also has its time for parsing alone, and the
 time of ``synodctl import cib --plan`` for the same file. ``different`` counts the resources that the two
 start on different nodes; it is -1 if crm_simulate exceeded its time limit.
+
+The other tables time the planner that the leader runs (planner/units): after an entry that touches one unit,
+after the loss of a node, and with all units to place. The chart shows how a node's loss grows with the units
+that it ran.
 """
 
 import argparse
@@ -26,7 +26,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from xml.etree import ElementTree
 
-from harness import chart, command
+from harness import command
 from harness.results import last_line, table
 from synod.base.ids import Epoch, NodeName, UnitName
 from synod.importers.cib.load import load
@@ -60,7 +60,7 @@ COLUMNS = {
     "ratio": "ratio:.1f", "different": "different:d", "crm_reads_s": "crm reads s:.2f",
     "command_s": "our command s:.2f", "command_mib": "MiB:.0f",
 }  # fmt: skip
-"""Figure -> its column in the second table."""
+"""Figure -> its column in the first table."""
 
 _DIGEST = "f2317cad3d54cec5d7d7aa7d0bf35cf8"
 """Of no parameters: what the resources were started with."""
@@ -243,14 +243,17 @@ def clock(call: Callable[[], object]) -> float:
 
 
 def measure_leader(output: Path) -> dict[str, float]:
-    """Print the first table and draw the chart; return the figures."""
+    """Print the leader's tables and draw the chart; return the figures."""
+    # Imported late: matplotlib would add to the peak memory of the processes that compare() starts.
+    from harness import chart
+
     figures, rows = {}, []
     for cluster in AGENTS:
         spent = agent(*cluster)
         rows.append((*cluster, spent["nothing"], spent["lost"], spent["all"]))
         name = "x".join(map(str, cluster))
         figures |= {f"agent_{key}_{name}_ms": round(value, 2) for key, value in spent.items()}
-    print("The planner that the leader runs, in ms:")
+    print("\nThe planner that the leader runs, in ms:")
     print(
         *table(("nodes:d", "units:d", "chain:d", "one unit:.1f", "lost node:.1f", "all:.1f"), rows), sep="\n"
     )
@@ -263,9 +266,9 @@ def measure_leader(output: Path) -> dict[str, float]:
 
 
 def measure(options: argparse.Namespace) -> int:
-    """Print both tables and the last line."""
-    figures, ratios, rows = measure_leader(options.output), {}, []
-    print("\nThe front end of 'synodctl import cib', which no leader runs, against crm_simulate:")
+    """Print the tables and the last line."""
+    figures, ratios, rows = {}, {}, []
+    print("The front end of 'synodctl import cib', which no leader runs, against crm_simulate:")
     with tempfile.TemporaryDirectory(prefix="synod-bench-", dir="/var/tmp") as directory:
         for size in [size for size in SIZES if size[1] <= options.resources]:
             for state in STATES:
@@ -275,7 +278,9 @@ def measure(options: argparse.Namespace) -> int:
                 rows.append((name, *map(row.get, COLUMNS)))
                 ratios[name] = round(row.pop("ratio"), 1)
                 figures |= {f"{name}_{key}": round(value, 3) for key, value in row.items()}
-    print(*table(("cluster", *COLUMNS.values()), rows), last_line("planner", figures, ratios), sep="\n")
+    print(*table(("cluster", *COLUMNS.values()), rows), sep="\n")
+    figures |= measure_leader(options.output)
+    print(last_line("planner", figures, ratios))
     return 0
 
 
