@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Real nodes of each release, a cluster on three of them, and how to look at what systemd did.
+"""Real nodes of each release, and a cluster on three of them; harness.cluster drives them.
 
 Two more machines of the lab are no members: tests of joining and leaving use them. A test may leave the
 shared cluster in any state; the next one's fixture heals it.
@@ -24,12 +24,6 @@ LABS: Final = "sys"
 
 ONE_RELEASE: Final = pytest.mark.parametrize("booted", ["trixie"], indirect=True)
 """For what no release of systemd has a part in, to save time."""
-
-STARTING = "7d4958e842da4a758f6c1cdc7b36dcc5"
-STARTED = "39f53479d3a045ac8e11786248231fbf"
-STOPPING = "de5b426a63be47a7b6ac3eaac82e2f6f"
-STOPPED = "9d1aaa27d60140bd96365438aad20286"
-"""Message ids of systemd (sd-messages.h)."""
 
 
 @pytest.hookimpl(trylast=True)

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.cluster import NODES, Cluster
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName
 from synod.net.authority import create_authority, create_key, create_request, issue
-from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
+from tests.nodes.conftest import ONE_RELEASE
 
 # None of this depends on the release of systemd.
 pytestmark = [pytest.mark.system, ONE_RELEASE]

@@ -5,7 +5,9 @@ import time
 
 import pytest
 
-from tests.nodes.conftest import NODES, ONE_RELEASE, STARTED, STOPPED, STOPPING, Cluster
+from harness.cluster import NODES, Cluster
+from harness.witness.journal import STARTED, STOPPED, STOPPING
+from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system
 

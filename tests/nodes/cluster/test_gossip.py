@@ -5,7 +5,8 @@ import time
 
 import pytest
 
-from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
+from harness.cluster import NODES, Cluster
+from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.nodes.conftest import STOPPED, STOPPING, Cluster
+from harness.cluster import Cluster
+from harness.witness.journal import STOPPED, STOPPING
 
 pytestmark = pytest.mark.system
 

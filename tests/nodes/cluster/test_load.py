@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.cluster import NODES, Cluster, join_all
 from synod.host.systemd.jobs import JOBS_OUTSTANDING_MAX
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
+from tests.nodes.conftest import LABS, deb
 
 pytestmark = pytest.mark.system
 

@@ -11,7 +11,8 @@ from conformance.matrix import cells
 from conformance.outcome import difference, read
 from conformance.reasons import intended
 from conformance.runner import run_across
-from tests.nodes.conftest import ONE_RELEASE, Cluster
+from harness.cluster import Cluster
+from tests.nodes.conftest import ONE_RELEASE
 from tests.paths import GOLDEN
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]

@@ -11,7 +11,8 @@ import pytest
 from faults.phases.cells import FAULTS
 from faults.phases.checks import complaints
 from faults.phases.runner import Runner
-from tests.nodes.conftest import ONE_RELEASE, Cluster
+from harness.cluster import Cluster
+from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
 

@@ -3,7 +3,7 @@
 
 import pytest
 
-from tests.nodes.conftest import Cluster
+from harness.cluster import Cluster
 
 pytestmark = pytest.mark.system
 

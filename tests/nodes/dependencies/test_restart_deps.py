@@ -7,8 +7,9 @@ from dataclasses import dataclass
 
 import pytest
 
+from harness.cluster import Cluster
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import ONE_RELEASE, SPARES, Cluster
+from tests.nodes.conftest import ONE_RELEASE, SPARES
 
 pytestmark = pytest.mark.system
 

@@ -5,9 +5,10 @@ from base64 import b64decode
 
 import pytest
 
+from harness.cluster import Cluster
+from harness.witness.journal import STARTED, STOPPED
 from synod.base.ids import UnitName
 from synod.model.snapshot import decode_state
-from tests.nodes.conftest import STARTED, STOPPED, Cluster
 
 pytestmark = pytest.mark.system
 

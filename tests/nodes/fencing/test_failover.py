@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import Copy, copies, install, overlaps
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
+from tests.nodes.conftest import LABS, deb
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
 

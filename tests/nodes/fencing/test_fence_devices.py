@@ -8,10 +8,11 @@ from itertools import combinations
 
 import pytest
 
+from harness.cluster import NODES, Cluster, join_all
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, NODES, Cluster, deb, join_all
+from tests.nodes.conftest import LABS, deb
 from tests.nodes.fencing.test_failover import BOUND_SEC, DB, WEB, holder, newest, took_over
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]

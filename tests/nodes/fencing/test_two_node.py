@@ -7,10 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.cluster import Cluster
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, Cluster, deb
+from tests.nodes.conftest import LABS, deb
 from tests.nodes.fencing.test_failover import STARTS_SEC, newest
 from tests.nodes.fencing.test_witness import PAIR, place
 

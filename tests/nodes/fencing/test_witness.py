@@ -7,9 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.cluster import Cluster
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, Cluster, deb
+from tests.nodes.conftest import LABS, deb
 from tests.nodes.fencing.test_failover import DB, STARTS_SEC, WEB, newest
 
 pytestmark = pytest.mark.system

@@ -7,7 +7,8 @@ from itertools import pairwise
 
 import pytest
 
-from tests.nodes.conftest import NODES, STARTED, STARTING, Cluster
+from harness.cluster import NODES, Cluster
+from harness.witness.journal import STARTED, STARTING
 
 pytestmark = pytest.mark.system
 

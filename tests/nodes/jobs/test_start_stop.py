@@ -5,7 +5,8 @@ import json
 
 import pytest
 
-from tests.nodes.conftest import NODES, STARTED, STOPPED, STOPPING, Cluster
+from harness.cluster import NODES, Cluster
+from harness.witness.journal import STARTED, STOPPED, STOPPING
 
 pytestmark = [pytest.mark.system, pytest.mark.smoke]
 

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.nodes.conftest import ONE_RELEASE, Cluster
+from harness.cluster import Cluster
+from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system
 

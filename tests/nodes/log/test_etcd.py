@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.cluster import NODES, Cluster
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab.cluster import Lab
-from tests.nodes.conftest import LABS, NODES, Cluster, deb
+from tests.nodes.conftest import LABS, deb
 from tests.nodes.log.etcd_nodes import CONF, settings, start_etcd
 
 pytestmark = pytest.mark.system

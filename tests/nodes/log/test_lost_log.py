@@ -5,9 +5,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.cluster import Cluster
 from synod.agent.daemon import PORT_DEFAULT
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import ONE_RELEASE, Cluster
+from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

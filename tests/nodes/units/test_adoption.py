@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.nodes.conftest import NODES, ONE_RELEASE, Cluster
+from harness.cluster import NODES, Cluster
+from tests.nodes.conftest import ONE_RELEASE
 
 pytestmark = pytest.mark.system
 

@@ -5,7 +5,8 @@ import subprocess
 
 import pytest
 
-from tests.nodes.conftest import STARTING, STOPPED, Cluster
+from harness.cluster import Cluster
+from harness.witness.journal import STARTING, STOPPED
 
 pytestmark = pytest.mark.system
 

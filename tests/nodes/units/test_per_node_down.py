@@ -5,7 +5,9 @@ import time
 
 import pytest
 
-from tests.nodes.conftest import ONE_RELEASE, SPARES, STARTED, Cluster
+from harness.cluster import Cluster
+from harness.witness.journal import STARTED
+from tests.nodes.conftest import ONE_RELEASE, SPARES
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 

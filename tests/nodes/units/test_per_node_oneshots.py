@@ -3,7 +3,8 @@
 
 import pytest
 
-from tests.nodes.conftest import STARTED, STARTING, Cluster
+from harness.cluster import Cluster
+from harness.witness.journal import STARTED, STARTING
 
 pytestmark = pytest.mark.system
 

@@ -7,7 +7,9 @@ from textwrap import dedent
 
 import pytest
 
-from tests.nodes.conftest import NODES, ONE_RELEASE, ROOT, STARTED, STARTING, STOPPED, STOPPING, Cluster
+from harness.cluster import NODES, Cluster
+from harness.witness.journal import STARTED, STARTING, STOPPED, STOPPING
+from tests.nodes.conftest import ONE_RELEASE, ROOT
 
 pytestmark = [pytest.mark.system, ONE_RELEASE]
 
