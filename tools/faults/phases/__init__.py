@@ -5,11 +5,11 @@ The failures of BlueChi on the same test bed, and where Synod is tested for each
 of the matrix; the others are tests on real nodes):
 
 the provider goes down first when it is stopped
-    stopping x kill-leader, jobs/test_start_stop::test_stop_of_the_provider_stops_the_dependant_first
+    stopping x kill-leader, jobs/test_start_stop::test_stop_of_the_provider_stops_the_dependent_first
 a power loss of the provider's node never stops what is bound to it
     running x power-provider
 an orderly poweroff of the provider's node is not told
-    cluster/test_life_cycle::test_poweroff_of_the_provider_stops_the_dependant_first
+    cluster/test_life_cycle::test_poweroff_of_the_provider_stops_the_dependent_first
 a start hangs while the provider's node is down
     late x power-provider, late x alone-provider
 after a restart of the controller nobody notices that the provider crashes, and a stop aborts it
