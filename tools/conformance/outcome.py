@@ -30,21 +30,21 @@ def difference(rule: Rule, alone: Outcome, across: Outcome) -> str:
     for role, state in alone.states.items():
         if across.states[role] != state:
             found.append(f"{role} {across.states[role]} instead of {state}")
-    if _told(rule, alone) != _told(rule, across):
+    if _histories(rule, alone) != _histories(rule, across):
         one, other = (", ".join(outcome.history) or "nothing" for outcome in (across, alone))
         found.append(f"{one} instead of {other}")
     return "; ".join(found)
 
 
-def _told(rule: Rule, outcome: Outcome) -> list[list[str]]:
+def _histories(rule: Rule, outcome: Outcome) -> list[list[str]]:
     """Return what happened to each unit, to each pair that is ordered, and first to one that is caused.
 
     How often a start failed in a row does not count: one node has start limits, a cluster FailureLimit=.
     """
     groups = [(role,) for role in outcome.states] + list(rule.ordered)
-    told = [[line for line in outcome.history if line.split()[0] in group] for group in groups]
-    told += [[line for line in outcome.history if line.split()[0] in pair][:1] for pair in rule.caused]
-    return [[line for line, _ in itertools.groupby(lines)] for lines in told]
+    found = [[line for line in outcome.history if line.split()[0] in group] for group in groups]
+    found += [[line for line in outcome.history if line.split()[0] in pair][:1] for pair in rule.caused]
+    return [[line for line, _ in itertools.groupby(lines)] for lines in found]
 
 
 def write(path: Path, outcomes: Mapping[Cell, Outcome]) -> None:

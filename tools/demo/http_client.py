@@ -39,12 +39,12 @@ def main(url: str) -> None:
     with ThreadPoolExecutor(_THREADS) as pool:
         due = time.monotonic()
         while True:
-            pool.submit(_tell, url)
+            pool.submit(_report, url)
             due = max(due + INTERVAL_SEC, time.monotonic())
             time.sleep(max(due - time.monotonic(), 0))
 
 
-def _tell(url: str) -> None:
+def _report(url: str) -> None:
     line = f"{json.dumps(fetch(url))}\n"
     with _OUTPUT:
         sys.stdout.write(line)

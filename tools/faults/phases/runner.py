@@ -87,7 +87,7 @@ class Runner:
         since, seen_at = time.time(), [self._invocations()]
         typed = self._issue_commands()
         self._inject(fault)
-        typed[LATE] = self._type(LATE, dark=fault.powers_off)
+        typed[LATE] = self._type(LATE, off=fault.powers_off)
         answers = {phase: tuple(one.result() for one in typed[phase]) for phase in PHASES}
         time.sleep(max(0.0, self._injected_at + cells.LOSS_SEC - time.time()))
         meanwhile = self._running({phase: cells.expected(phase, fault).runs for phase in PHASES})
@@ -148,10 +148,10 @@ class Runner:
         role, state = phase.moment
         return self._show(HOMES[role], [phase.unit(role)])[phase.unit(role)][0] == state
 
-    def _type(self, phase: cells.Phase, *, dark: str = "") -> list[Future[Answer]]:
+    def _type(self, phase: cells.Phase, *, off: str = "") -> list[Future[Answer]]:
         return [self._pool.submit(self._answer, command.node, command.verb,
                                   [phase.unit(role) for role in command.roles])
-                for command in phase.commands if command.node != dark]  # fmt: skip
+                for command in phase.commands if command.node != off]  # fmt: skip
 
     def _answer(self, node: str, verb: str, units: Iterable[str]) -> Answer:
         begun, status = time.time(), None
