@@ -6,8 +6,8 @@ import textwrap
 
 import pytest
 
+from harness.cluster import Cluster
 from synod.base.exits import ExitStatus
-from tests.nodes.conftest import Cluster
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.system
