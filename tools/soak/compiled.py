@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Compiles a copy of the package with mypyc: storms take the same steps there, in a third of the time.
+"""Compiles a copy of the package with mypyc: fuzz runs take the same steps there, three times as fast.
 
 What is installed and tested stays Python. mypyc knows no ``slots=True``, leaves the constructors of
 dataclasses to the interpreter, and forgets what their hints say in brackets; so the copy has that in words.
@@ -22,21 +22,31 @@ PACKAGE: Final = "synod"
 INTERPRETED: Final = ("synod.log.wal", "synod.sim.core.violation")
 """mypyc mistakes a pattern with a star in the first, and compiles no subclass of AssertionError."""
 
-_TICKING: Final = (
-    "proposals barriers mirrors patience clients holds orders farewell reporter resets lease dues"
-)
 IMPLEMENTATIONS: Final = {
-    "engine.guard.Holder": ["engine.keeper.Keeper"],
-    "engine.parts.Ticking": [f"engine.{name}.{name.title()}" for name in _TICKING.split()],
-    "ledger.core.LogCore": ["ledger.machine.Raft"],
-    "sim.agent.Machine": ["sim.machine.Machine"],
-    "sim.clock.Timekeeper": ["sim.clock.Clock", "sim.clock.DriftingClock"],
-    "sim.machine.Watch": ["sim.world.World"],
-    "sim.network.Endpoint": ["sim.agent.Agent"],
+    "engine.components.Ticking": [
+        "engine.cluster.departure.Departure",
+        "engine.context.proposals.Proposals",
+        "engine.dependencies.mirrors.Mirrors",
+        "engine.dependencies.recheck.Rechecks",
+        "engine.dependencies.remote_jobs.RemoteJobs",
+        "engine.dependencies.stop_barrier.StopBarriers",
+        "engine.fencing.lease.Lease",
+        "engine.fencing.stop_failure.StopFailures",
+        "engine.jobs.start.StartRequests",
+        "engine.jobs.stop.StopRequests",
+        "engine.jobs.stop_inactive.PendingStarts",
+        "engine.units.reporter.Reporter",
+    ],
+    "engine.fencing.watchdog.ExclusiveUnits": ["engine.units.exclusive.ExclusiveController"],
+    "log.protocol.interface.LogCore": ["log.raft.machine.Raft"],
+    "sim.core.clock.Timekeeper": ["sim.core.clock.Clock", "sim.core.clock.DriftingClock"],
+    "sim.machine.agent.Machine": ["sim.machine.machine.Machine"],
+    "sim.machine.machine.Watch": ["sim.world.World"],
+    "sim.machine.network.Endpoint": ["sim.machine.agent.Agent"],
 }
-"""All that stands behind a protocol in a storm; mypyc refuses the copy when a class is missing here."""
-REMEMBERED: Final = ("model.payload.decode_command", "model.spec.digest")
-"""Pure functions that every node of a storm calls with the same, and again after each of its restarts."""
+"""The classes that implement each protocol in a fuzz run. mypyc refuses the copy if a class is missing."""
+REMEMBERED: Final = ("model.commands.decode_command", "model.spec.digest")
+"""Pure functions to cache: every node calls them with the same arguments, and again after each restart."""
 
 _SETUP: Final = """
 from setuptools import setup

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Plays the storms of many seeds, over whole machines and over the log alone, on every processor.
+"""Runs the fuzz runs of many seeds, of whole clusters and of the log alone, on every processor.
 
-``make soak`` ends with 0 when all of them held, and with 1 at the first that did not: then it says what did
-not hold, and the command that plays the few deeds that are to blame. What else is under way is dropped;
-``make -k soak`` plays it all, and names every seed that failed. A seed of which nobody can tell is named,
-and ends nothing; then the status is 3 in the end.
+``make soak`` exits with 0 if all invariants held, and with 1 at the first seed that broke one. It then
+prints the invariant and the command that replays the few faults that cause it. ``make -k soak`` runs all
+seeds and lists every failure. A seed whose history cannot be decided is listed and does not end the run; the
+exit status is then 3.
 
-Many storms are played in a compiled copy of the package (compiled.py). This process stays Python: first it
-plays some of the seeds as well, which have to be the same to the step, and it judges what fails in the copy.
+For many seeds it uses a compiled copy of the package (compiled.py). This process stays interpreted. It first
+checks that some seeds have the same traces in both, and it repeats each seed that fails in the copy.
 """
 
 import argparse
@@ -76,7 +76,7 @@ def play_chunk(seeds: range, tries: int = TRIES_MAX) -> Played:
 
 
 def collect_rarely() -> None:
-    """Look for garbage about once in a storm: a world is one cycle, which lives to its end."""
+    """Collect garbage about once for each fuzz run: a world is one cycle that lives until the run ends."""
     gc.freeze()
     gc.set_threshold(YOUNG_MAX, 1, 1)
 
@@ -150,7 +150,7 @@ def judge(played: Played) -> Played:
         return played
     again = play_chunk(range(played.failed, played.failed + 1), tries=0)
     if again.why.partition(":")[0] == played.why.partition(":")[0]:
-        return played  # the same law, and the copy has found the deeds to blame already
+        return played  # the same invariant, and the copy has already found the faults that cause it
     only = f"{played.why}\nIt fails only when compiled, which is a matter of tools/soak/compiled.py."
     return replace(played, why=again.why or only)
 

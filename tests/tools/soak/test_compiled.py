@@ -2,6 +2,7 @@
 """The copy that mypyc compiles: its dataclasses are as those of Python; without a compiler there is none."""
 
 import os
+import pkgutil
 import shutil
 import subprocess
 import sys
@@ -9,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from soak.compiled import compile_modules
+from soak.compiled import IMPLEMENTATIONS, REMEMBERED, compile_modules
 
 pytestmark = pytest.mark.slow
 
@@ -96,3 +97,10 @@ def test_only_changes_are_compiled_and_need_a_compiler(
     (source / "synod/names.py").write_text("FIRST = 2\n")
     for _ in range(2):  # what failed is not taken for done
         assert not compile_modules(MODULES, source, copy)
+
+
+def test_the_classes_and_functions_that_the_rewriting_names_exist() -> None:
+    """A stale name would only make the compiled copy slower, or make the soak run fall back to Python."""
+    classes = [name for names in IMPLEMENTATIONS.values() for name in names]
+    for name in (*IMPLEMENTATIONS, *classes, *REMEMBERED):
+        assert pkgutil.resolve_name(f"synod.{name}")
