@@ -36,11 +36,11 @@ def test_the_set_is_complete():
         "synod-await@.service",
         "synod-bound@.target",
         "synod-drain.service",
-        "synod-due@.target",
-        "synod-fuse.service",
         "synod-gate@.service",
         "synod-hold@.service",
         "synod-mirror@.target",
+        "synod-pending@.target",
+        "synod-watchdog.service",
         "synod.service",
         "synod.target",
     ]
@@ -57,7 +57,7 @@ def test_every_unit(name):
     assert all(word.startswith("man:") for word in unit.value("Unit", "Documentation").split())
 
 
-@pytest.mark.parametrize("name", [*WAITERS, "synod.service", "synod-fuse.service"])
+@pytest.mark.parametrize("name", [*WAITERS, "synod.service", "synod-watchdog.service"])
 def test_no_start_limit(name):
     """Race 8. For the watchdog unit, a refused renewal would disarm it."""
     assert load(name).value("Unit", "StartLimitIntervalSec") == "0"
@@ -132,7 +132,7 @@ def test_grants_survive_a_stop_of_the_agent():
 
 
 def test_the_watchdog_needs_nobody():
-    unit = load("synod-fuse.service")
+    unit = load("synod-watchdog.service")
     assert unit.value("Unit", "FailureAction") == "reboot-immediate"
     assert unit.value("Unit", "DefaultDependencies") == "no"
     assert not [header for header in unit.fragment.headers if header.name == "Install"]
@@ -143,12 +143,12 @@ def test_the_watchdog_needs_nobody():
 def test_the_watchdog_ends_before_the_lease():
     """Even if it is never pinged, because it was armed before the lease was requested."""
     timing = LeaseTiming()
-    watchdog = parse_span(load("synod-fuse.service").value("Service", "WatchdogSec"))
+    watchdog = parse_span(load("synod-watchdog.service").value("Service", "WatchdogSec"))
     assert watchdog + timing.spare <= timing.lease
 
 
 def test_only_the_watchdog_means_that_the_lease_ran_out():
-    unit = load("synod-fuse.service")
+    unit = load("synod-watchdog.service")
     assert unit.value("Service", "Restart") == "always"
     assert {"SIGKILL", "SIGTERM"} <= set(unit.value("Service", "SuccessExitStatus").split())
 

@@ -14,7 +14,7 @@ def test_these_names_are_what_units_and_the_generator_use():
         "grants": "/run/synod/grant",
         "up": "/run/synod/up",
         "environments": "/run/synod/env",
-        "memos": "/run/synod/memo",
+        "saved_states": "/run/synod/state",
         "stops": "/run/synod/stop",
         "lease": "/run/synod/lease",
         "incarnation": "/run/synod/incarnation",

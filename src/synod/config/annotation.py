@@ -40,11 +40,11 @@ SECTION: Final = "X-Synod"
 
 OWN_UNITS: Final = (
     "synod.service", "synod.target", "synod-mirror@", "synod-bound@", "synod-await@", "synod-gate@",
-    "synod-hold@", "synod-due@", "synod-drain.", "synod-fuse.",
+    "synod-hold@", "synod-pending@", "synod-drain.", "synod-watchdog.",
 )  # fmt: skip
 """How the names of Synod's own units begin; synod-address@ is none of them, it is placed like any other."""
 
-NAME_LENGTH_MAX: Final = UNIT_NAME_LENGTH_MAX - len("synod-mirror@.target")
+NAME_LENGTH_MAX: Final = UNIT_NAME_LENGTH_MAX - len("synod-pending@.target")
 """The longest name that still leaves room for the names of a unit's guards and mirrors."""
 
 UNSTARTABLE: Final = ("scope", "device")

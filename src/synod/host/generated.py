@@ -25,7 +25,7 @@ from synod.host.paths import Paths
 DROP_IN: Final = "zzzz-synod.conf"
 """Sorts behind an admin's override.conf, whose empty ConditionPathExists= would otherwise open the gate."""
 
-FALLBACK: Final = "zzzz-synod-backstop.conf"
+FALLBACK: Final = "zzzz-synod-fallback.conf"
 UNITS_FILE: Final = "synod-units"
 PROBLEMS_FILE: Final = "synod-problems"
 GRANT_DIRECTORY: Final = "/run/synod/grant"

@@ -51,7 +51,7 @@ class Paths:
     @property
     def saved_states(self) -> Path:
         """One file for each unit of which the next agent has to know more than the log and PID 1 tell."""
-        return self.runtime / "memo"
+        return self.runtime / "state"
 
     @property
     def lease(self) -> Path:

@@ -25,7 +25,7 @@ DRAIN: Final = UnitName("synod-drain.service")
 
 _UNCLEAR: Final = "unknown"
 _TEMPLATES: Final = (
-    "synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@", "synod-due@",
+    "synod-hold@", "synod-mirror@", "synod-bound@", "synod-gate@", "synod-await@", "synod-pending@",
 )  # fmt: skip
 
 
@@ -119,7 +119,7 @@ def hold_of(unit: UnitName) -> UnitName:
 
 def pending_of(unit: UnitName) -> UnitName:
     """Name the target that a stop job of the unit takes down while that waits to be started."""
-    return UnitName(f"synod-due@{unit}.target")
+    return UnitName(f"synod-pending@{unit}.target")
 
 
 def subject_of(unit: UnitName) -> UnitName:

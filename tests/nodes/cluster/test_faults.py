@@ -169,7 +169,7 @@ def test_a_stop_in_a_start_is_not_lost_with_the_agent(cluster: Cluster) -> None:
     """The hold, which would wait for the next agent, is not up yet."""
     with cluster.drop_in("node1", "db.service", SLOW_START):
         cluster.ask("node2", "start", unit="db.service")
-        has_saved_state = ("grep", "-q", "^begun_epoch=[1-9]", "/run/synod/memo/db.service")
+        has_saved_state = ("grep", "-q", "^begun_epoch=[1-9]", "/run/synod/state/db.service")
         cluster.wait(
             lambda: cluster.run("node1", *has_saved_state).returncode == 0, "the agent has seen it begin"
         )

@@ -258,14 +258,14 @@ def test_a_node_leaves_is_removed_and_joins_again(guest: Cluster) -> None:
     assert guest.active("seat.service") == ["node4"]
     assert "seat.service.d" in drop_ins(guest, "node4")
     guest.ok("node4", "systemctl", "stop", "synod.service")  # or it takes the file for forged
-    guest.ok("node4", "touch", "/run/synod/memo/each.service")
+    guest.ok("node4", "touch", "/run/synod/state/each.service")
     guest.ok("node4", "systemctl", "start", "synod.service")
     guest.settle()
     guest.ok("node4", "synodctl", "leave")
     assert guest.systemctl("node4", "is-active", "-q", "seat.service") != 0
     assert guest.states("node1")["node4"] == "left"
     guest.wait(lambda: drop_ins(guest, "node4") == "", "no unit is gated any more")
-    assert guest.ok("node4", "ls", "/run/synod/memo") == ""
+    assert guest.ok("node4", "ls", "/run/synod/state") == ""
     assert guest.run("node4", "synodctl", "status").returncode == 6
     assert guest.systemctl("node4", "start", "seat.service") == 0  # an ordinary unit again
     assert guest.systemctl("node4", "is-active", "-q", "seat.service") == 0
@@ -344,7 +344,7 @@ def test_a_restart_of_what_belongs_to_synod_touches_no_unit(running: Cluster) ->
     for node in NODES[:2]:
         argv = ("systemctl", "list-units", "--plain", "--no-legend", "--state=running", "synod*.service")
         units = [line.split()[0] for line in running.ok(node, *argv).splitlines()]
-        assert {"synod.service", "synod-fuse.service"} <= set(units)
+        assert {"synod.service", "synod-watchdog.service"} <= set(units)
         for unit in units:
             running.ok(node, "systemctl", "restart", unit)
         running.settle()

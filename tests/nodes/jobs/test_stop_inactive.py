@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which jobs PID 1 carries to synod-due@: the stop of a unit that waits to come back, and no others."""
+"""Which jobs PID 1 carries to synod-pending@: the stop of a unit that waits to come back, and no others."""
 
 import time
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ KEYS = {
     "exclusive": "Requires=base.service",
     "bound": "BindsTo=base.service",
 }
-DUE = "synod-due@user.service.target"
+DUE = "synod-pending@user.service.target"
 
 
 @pytest.fixture(params=KEYS)
@@ -40,7 +40,7 @@ def fell(pair: Cluster) -> None:
     pair.ok("node2", "systemctl", "start", "user.service")
     pair.ok("node1", "systemctl", "stop", "base.service")
     pair.wait(lambda: pair.property("node2", DUE, "ActiveState") == "active", "it is due")
-    saved_state = ("grep", "-qx", "is_active=1", f"/run/synod/memo/{DUE}")
+    saved_state = ("grep", "-qx", "is_active=1", f"/run/synod/state/{DUE}")
     pair.wait(lambda: pair.run("node2", *saved_state).returncode == 0, "the agent knows that")
 
 

@@ -117,8 +117,8 @@ def test_an_upgrade_replaces_the_agent_and_touches_no_other_unit(lab: Lab, deb: 
 
 @pytest.mark.parametrize(("obstacle", "complaint"), [
     ("/run/synod/grant/db.service", "synod: not removed: this node still holds the grant of 'db.service'"),
-    ("/etc/systemd/system/db.service.d/zzzz-synod-backstop.conf",
-     "synod: not removed: the unit of '/etc/systemd/system/db.service.d/zzzz-synod-backstop.conf'"),
+    ("/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf",
+     "synod: not removed: the unit of '/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf'"),
 ])
 def test_removal_is_refused_while_the_node_answers_for_units(lab: Lab, obstacle: str,
                                                              complaint: str) -> None:
@@ -142,10 +142,11 @@ def test_removal_leaves_the_cluster_first(lab: Lab) -> None:
 
 
 def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
-    lab.write("node1", "/run/systemd/system/synod-fuse.service.d/long.conf", "[Service]\nWatchdogSec=1h\n")
-    shell(lab, "systemctl daemon-reload; systemctl start synod-fuse.service")
+    drop_in = "/run/systemd/system/synod-watchdog.service.d/long.conf"
+    lab.write("node1", drop_in, "[Service]\nWatchdogSec=1h\n")
+    shell(lab, "systemctl daemon-reload; systemctl start synod-watchdog.service")
     done = shell(lab, "apt-get remove --yes synod", check=False)
-    shell(lab, "systemctl stop synod-fuse.service")
+    shell(lab, "systemctl stop synod-watchdog.service")
     assert done.returncode != 0
     assert "synod: not removed: the fuse of this node is armed" in done.stderr + done.stdout
 

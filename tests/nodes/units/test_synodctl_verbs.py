@@ -231,7 +231,7 @@ def test_what_is_bound_goes_down_late_if_its_provider_is_back_before_its_agent(c
     with cluster.units({"one.service": f"[X-Synod]\nNodes=node1\n{SERVICE}", "user.service": user}):
         cluster.ok("node2", "systemctl", "start", "user.service")
         one, first = cluster.invocation("node1", "one.service"), cluster.invocation("node2", "user.service")
-        saved_state = ("grep", "-q", "_epoch=[1-9]", "/run/synod/memo/synod-bound@one.service.target")
+        saved_state = ("grep", "-q", "_epoch=[1-9]", "/run/synod/state/synod-bound@one.service.target")
         cluster.wait(
             lambda: cluster.run("node2", *saved_state).returncode == 0, "the agent knows what is bound"
         )
@@ -274,6 +274,6 @@ def test_a_per_node_unit_arms_no_watchdog_under_a_new_agent(cluster: Cluster) ->
     with cluster.units({"base.service": BASE, "one.service": f"[X-Synod]\nNodes=node2\n{SERVICE}"}):
         cluster.ok("node2", "systemctl", "start", "base.service", "one.service")
         cluster.ok("node2", "systemctl", "restart", "synod.service")
-        cluster.wait(lambda: "node2" in cluster.active("synod-fuse.service"), "it is armed")
+        cluster.wait(lambda: "node2" in cluster.active("synod-watchdog.service"), "it is armed")
         cluster.ok("node2", "systemctl", "stop", "one.service")
-        cluster.wait(lambda: "node2" not in cluster.active("synod-fuse.service"), "it is disarmed")
+        cluster.wait(lambda: "node2" not in cluster.active("synod-watchdog.service"), "it is disarmed")

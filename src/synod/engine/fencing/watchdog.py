@@ -40,7 +40,7 @@ from synod.engine.protocol.effects import PingWatchdog, RemoveLease, WriteIncarn
 from synod.engine.protocol.events import JobDone
 from synod.model.commands import NodeState
 
-WATCHDOG: Final = UnitName("synod-fuse.service")
+WATCHDOG: Final = UnitName("synod-watchdog.service")
 LEASED_STATES: Final = (NodeState.ONLINE, NodeState.LOST, NodeState.FENCED)
 """The states in which a node needs a lease. In the others, the expiry of its lease permits no takeover."""
 

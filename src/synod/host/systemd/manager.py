@@ -37,7 +37,7 @@ JOB_READS_MAX: Final = 3
 SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
 DEFAULT_TARGET: Final = UnitName("default.target")
 
-_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-due@")
+_TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-pending@")
 """Our own, which are always there and go by no other name."""
 
 _logger = logging.getLogger(__name__)

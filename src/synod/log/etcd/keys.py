@@ -2,7 +2,7 @@
 """What is kept in etcd, under which names.
 
     PREFIX/entries/SEEN-NODE-LIFE-NUMBER   entries that were written together
-    PREFIX/heir                            who is to lead next, written when a leader's key is deleted
+    PREFIX/handover                        the successor, written when a leader's key is deleted
     PREFIX/leader                          who leads, under an etcd lease
     PREFIX/marks                           written with every write of ``leader``, and
     PREFIX/newest                          with every batch of entries: their versions count them
@@ -94,7 +94,7 @@ class Keys:
     def __init__(self, prefix: str) -> None:
         """Begin them with ``prefix``, which is this log's alone."""
         self.entries: Final = f"{prefix}/entries/"
-        self.successor: Final = f"{prefix}/heir"
+        self.successor: Final = f"{prefix}/handover"
         self.leader: Final = f"{prefix}/leader"
         self.marks: Final = f"{prefix}/marks"
         self.newest: Final = f"{prefix}/newest"

@@ -18,7 +18,7 @@ LEASE: Final = "lease"
 GRANT: Final = "grant/"
 UP: Final = "up/"
 STOP: Final = "stop/"
-SAVED_STATE: Final = "memo/"
+SAVED_STATE: Final = "state/"
 """Files and folders below /run/synod that conditions look at."""
 
 
@@ -134,7 +134,7 @@ def of_synod(unit: UnitName) -> UnitFile | None:
                 asks_at_stop="release",
                 timeout_usec=60 * USEC_PER_SEC,
             )
-        case "synod-due":
+        case "synod-pending":
             return UnitFile(unit=unit, part_of=(subject,), outlives_shutdown=True)
         case _ if unit == WATCHDOG:
             return UnitFile(unit=unit, outlives_shutdown=True)
