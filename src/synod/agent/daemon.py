@@ -130,7 +130,7 @@ class Daemon:
                 if self.member is not None:  # it votes already, and ends with this agent
                     raise
                 self.degraded_mode = self._stand_by(error)
-                tasks.create_task(self.degraded_mode.yield_lease(), name="bystander")
+                tasks.create_task(self.degraded_mode.yield_lease(), name="degraded mode")
                 if not isinstance(error, LostError):
                     tasks.create_task(_end_later(error), name="end")
             self._has_begun.set()

@@ -145,7 +145,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "oneshot-provider": (
         Severity.WARNING,
         "Others are bound to a Type=oneshot unit without RemainAfterExit=yes, which is never active for "
-        "long, or require one that runs everywhere: whether that is done the cluster does not know.",
+        "long, or require such a unit with Instances=all: the cluster cannot know if it has finished.",
     ),
     "no-readiness": (Severity.INFO, "Others are ordered after a service whose Type= signals no readiness."),
     "stop-when-unneeded": (

@@ -258,9 +258,9 @@ class RequestRouter:
         if row is None:
             self._reply(client, ExitStatus.NO_SUCH_UNIT, f"'{name}' is not a node of this cluster")
         elif name == view.me or name in view.connected:
-            self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node hears it")
+            self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node is connected to it")
         else:
-            text = f"an administrator said so on {view.me}"
+            text = f"an administrator confirmed it on {view.me}"
             command = Fenced(
                 node=name, boot=row.boot, proof=Proof.OPERATOR, by=view.me, text=text, since=row.since
             )

@@ -245,8 +245,8 @@ def _tie(node: Node) -> str:
     if node.log_core.partner is None:
         return f"'{other}' has to be back first: it may have gone on alone while this node was off"
     return (
-        f"'{other}' is not heard and has to be fenced before this node goes on alone; if it is off for "
-        f"certain: synodctl confirm-off {other} --yes"
+        f"'{other}' is unreachable and has to be fenced before this node continues alone; if it is "
+        f"certainly off: synodctl confirm-off {other} --yes"
     )
 
 

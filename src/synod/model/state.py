@@ -218,9 +218,9 @@ class ClusterState:
     def _set_node(self, command: SetNode, index: int) -> Change:
         row = self.nodes[command.node]
         if not command.boot and row.state in (NodeState.LEFT, NodeState.LEAVING, NodeState.UNMANAGED):
-            return Change(refusal=f"'{command.node}' said itself that it is {row.state}")
+            return Change(refusal=f"'{command.node}' has declared itself {row.state}")
         if command.since is not None and command.since != row.since:
-            return Change(refusal=f"'{command.node}' is {row.state} by a later word")
+            return Change(refusal=f"'{command.node}' became {row.state} by a later log entry")
         if row.state is NodeState.FENCED and command.boot in ("", row.boot):
             return Change(refusal=f"this incarnation of '{command.node}' was fenced; it may not come back")
         units: list[UnitName] = []
@@ -279,11 +279,11 @@ class ClusterState:
         if row.state is NodeState.LEFT:
             return Change(refusal=f"'{command.node}' has left")
         if command.proof is Proof.LEASE and (row.state is not NodeState.LOST or row.since != command.since):
-            return Change(refusal=f"'{command.node}' has been back since its lease was said to be over")
+            return Change(refusal=f"'{command.node}' has come back since its lease was found expired")
         # Also of one that is fenced: the end of its lease said nothing of units that need none.
         is_out_of_sight = row.state is not NodeState.ONLINE
         if command.proof is Proof.OPERATOR and (not is_out_of_sight or row.since != command.since):
-            return Change(refusal=f"'{command.node}' is {row.state}: it has been heard meanwhile")
+            return Change(refusal=f"'{command.node}' is {row.state}: it has been reachable meanwhile")
         lost_at = row.since if command.proof is Proof.LEASE else None
         row.state, row.since = NodeState.FENCED, index
         units = self._void(command.node, index, lost_at=lost_at)

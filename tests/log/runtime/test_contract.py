@@ -142,7 +142,7 @@ async def test_g5_a_retry_that_comes_too_late_is_not_said_to_be_there(cluster: C
         await log.append(b"once", timeout_usec=IMPATIENT)
     for _ in range(WINDOW // 128 + 1):
         await append_all(log, ["more"] * 128)
-    with pytest.raises(OutcomeUnknownError, match="nobody can tell any more"):
+    with pytest.raises(OutcomeUnknownError, match="is no longer known"):
         await log.append(b"once", req=unknown.value.req)
 
 

@@ -42,14 +42,14 @@ def test_a_promise_is_void_after_a_departure(log: Log) -> None:
     online = log.state.nodes[A].since
     log.add(SetNode(node=A, state=NodeState.UNMANAGED, boot="a1", has_watchdog=False))
     late = SetNode(node=A, state=NodeState.ONLINE, boot="a1", has_watchdog=True, since=online)
-    assert "by a later word" in log.add(late).refusal
+    assert "by a later log entry" in log.add(late).refusal
     assert (log.state.nodes[A].state, log.state.nodes[A].has_watchdog) == (NodeState.UNMANAGED, False)
 
 
 @pytest.mark.parametrize("own", [NodeState.LEFT, NodeState.LEAVING, NodeState.UNMANAGED])
 def test_what_a_node_said_itself_no_peer_contradicts(log: Log, own: NodeState) -> None:
     log.add(SetNode(node=B, state=own, boot="b1"))
-    assert "said itself" in log.add(SetNode(node=B, state=NodeState.LOST)).refusal
+    assert "has declared itself" in log.add(SetNode(node=B, state=NodeState.LOST)).refusal
     assert log.state.nodes[B].state is own
 
 

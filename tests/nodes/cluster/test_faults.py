@@ -366,7 +366,7 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
         running.wait(lambda: not running.active("db.service"), "node1 gives up what others might run")
         assert running.systemctl("node1", "start", "solo.service") != 0
         assert running.property("node1", "solo.service", "ActiveState") == "inactive"
-        reason = "waiting for the cluster's log to accept the wish"
+        reason = "waiting for the cluster to commit the request"
         assert reason in running.journal("node1", "-u", "solo.service")
         refused = running.run("node1", "synodctl", "start", "solo.service")
         assert (refused.returncode, refused.stdout) == (8, "")

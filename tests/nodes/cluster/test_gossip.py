@@ -106,7 +106,7 @@ def test_a_node_whose_own_link_is_down_accuses_nobody(cluster: Cluster) -> None:
     try:
         cluster.wait(lambda: accusers(cluster, "node1", "node3"), "node3 is missed", timeout=SUSPICION_SEC)
         cluster.wait(
-            lambda: "down: nobody is accused"
+            lambda: "down: suspecting no peer"
             in cluster.ok("node3", "journalctl", "-b", "-o", "cat", "--no-pager", "-u", "synod.service"),
             "node3 knows why",
         )

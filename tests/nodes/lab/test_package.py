@@ -148,7 +148,7 @@ def test_removal_is_refused_while_the_watchdog_is_armed(lab: Lab) -> None:
     done = shell(lab, "apt-get remove --yes synod", check=False)
     shell(lab, "systemctl stop synod-watchdog.service")
     assert done.returncode != 0
-    assert "synod: not removed: the fuse of this node is armed" in done.stderr + done.stdout
+    assert "synod: not removed: the watchdog of this node is armed" in done.stderr + done.stdout
 
 
 @pytest.mark.smoke(release="bookworm")

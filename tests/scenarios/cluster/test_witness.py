@@ -131,7 +131,7 @@ def test_confirm_off_of_a_live_node_is_refused() -> None:
     world.run(3 * SEC)
     systemctl(world, "a", "start", "db")
     call = synodctl(world, "a", ConfirmOff(node=B))
-    assert (call.status, call.answer) == (12, "'b' is not off: this node hears it")
+    assert (call.status, call.answer) == (12, "'b' is not off: this node is connected to it")
     assert synodctl(world, "a", ConfirmOff(node=NodeName("z"))).status == 5
     world.network.cut(NodeName("a"), B)
     world.run(2 * SEC)

@@ -40,7 +40,7 @@ def test_the_state_of_an_instance_on_a_lost_node_is_unknown() -> None:
         call = stop(world)
         assert (call.status, where(world, "db")) == (ExitStatus.OUTCOME_UNKNOWN, "")
         assert call.answer == (
-            "db.service may still run on b, from where nothing is heard; "
+            "db.service may still run on b, which cannot be reached; "
             "if b has no power: synodctl confirm-off b --yes"
         )
         world.run(20 * SEC)

@@ -367,5 +367,5 @@ def _ticket(params: Params) -> str:
 def _verb(params: Params) -> TicketVerb:
     text = _text(params, "verb")
     if text not in tuple(TicketVerb):
-        raise UsageError(f"'{text}' is nothing that is said of a ticket")
+        raise UsageError(f"'{text}' is not an operation on a ticket")
     return TicketVerb(text)

@@ -52,7 +52,7 @@ class ActivationFilter:
                 )
                 await self._manager.stop_unit(trigger)
         except SynodError as error:
-            _logger.warning("Cannot turn away who has asked for '%s': %s", unit, error)
+            _logger.warning("Cannot reject the activation request for '%s': %s", unit, error)
 
 
 def _advice(trigger: UnitName, effect: TurnAway) -> str:

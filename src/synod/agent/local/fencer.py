@@ -75,7 +75,7 @@ class Fencer:
         finally:
             del self._checks[name]
         if problem and problem != self._verdicts.get(name):
-            self._complain(f"'{name}' cannot be fenced from here, so that it needs its fuse: {problem}")
+            self._complain(f"'{name}' cannot be fenced from this node, so it needs its watchdog: {problem}")
         self._verdicts[name] = problem
         pause = RECHECK_SEC if problem else CHECK_SEC
         self._due[name] = asyncio.get_running_loop().time() + pause

@@ -65,7 +65,7 @@ class DegradedMode:
         try:
             await self.clear()
         except SynodError as error:
-            _logger.warning("The fuse will reset this machine: %s", error)
+            _logger.warning("The watchdog will reset this machine: %s", error)
 
     async def clear(self) -> None:
         """Stop all exclusive units, then disarm the watchdog; raise TimedOutError if they do not stop."""

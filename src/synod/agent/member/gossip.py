@@ -256,9 +256,9 @@ class GossipService:
                 self._endpoint.send(peer, encode_gossip(messages))
             case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
                 said = f" by {', '.join(accusers)}" if accusers else ""
-                _logger.info("Gossip holds '%s' %s%s.", peer, status.value, said)
+                _logger.info("Gossip status of '%s': %s%s.", peer, status.value, said)
             case effects.Refuted(accuser=accuser):
-                _logger.info("'%s' missed this node, and is told that it is there.", accuser)
+                _logger.info("'%s' suspected this node; refuting the suspicion.", accuser)
             case effects.NodeStalled(span=span):
                 _logger.info("This agent stood still for %.1f s.", span / USEC_PER_SEC)
             case effects.DatagramsBlocked(peer=peer, is_blocked=is_blocked):

@@ -76,7 +76,7 @@ class LinkMonitor:
         if is_up is not self._is_up:
             self._is_up = is_up
             _logger.warning(
-                "The link of %s is %s.", self._address, "up again" if is_up else "down: nobody is accused"
+                "The link of %s is %s.", self._address, "up again" if is_up else "down: suspecting no peer"
             )
             self._changed(is_up)
 

@@ -63,13 +63,13 @@ def token(session: Session) -> None:
 
 @click.command()
 @click.argument("member", type=Address(), metavar="ADDR")
-@click.option("--token", "word", required=True, metavar="TOKEN", help="What 'synodctl token' printed.")
+@click.option("--token", "join_token", required=True, metavar="TOKEN", help="What 'synodctl token' printed.")
 @click.option("--role", type=click.Choice(ROLES), default="automatic", show_default=True,
               help="Whether this node votes; a witness votes and runs no units.")
 @_address_option
 @talk_options
 @pass_session
-def join(session: Session, member: tuple[str, int | None], word: str, role: str,
+def join(session: Session, member: tuple[str, int | None], join_token: str, role: str,
          address: tuple[str, int | None] | None) -> None:
     """Join the cluster that has a member at ADDR."""
     host, port = member
@@ -78,7 +78,7 @@ def join(session: Session, member: tuple[str, int | None], word: str, role: str,
         raise UsageError("a node that joins listens on the default port; give --address without a port")
     data = an_object(session.change(
         "join",
-        {"address": host, "port": port, "token": word, "role": role, "own_address": own_address},
+        {"address": host, "port": port, "token": join_token, "role": role, "own_address": own_address},
     ).data)
     is_old = data.get("already") is True
     session.output.note(f"This node {'is already' if is_old else 'is now'} a member of the cluster "
@@ -88,7 +88,7 @@ def join(session: Session, member: tuple[str, int | None], word: str, role: str,
 
 
 @click.command()
-@click.option("--force", is_flag=True, help="Without a majority: forget the cluster without its word.")
+@click.option("--force", is_flag=True, help="Leave without a majority; the cluster is not notified.")
 @talk_options
 @pass_session
 def leave(session: Session, force: bool) -> None:
@@ -107,11 +107,11 @@ def remove(session: Session, node: str) -> None:
 
 @click.command("confirm-off")
 @click.argument("node", type=Node())
-@click.option("--yes", is_flag=True, help="The machine has no power; nobody will check.")
+@click.option("--yes", is_flag=True, help="The machine is powered off; Synod cannot verify this.")
 @talk_options
 @pass_session
 def confirm_off(session: Session, node: str, yes: bool) -> None:
-    """Give your word that a lost machine is off, so that others take what it ran."""
+    """Confirm that a lost node is powered off, so that its units can start elsewhere."""
     if not yes:
         raise RefusedError(
             f"if '{node}' still runs, its units will run twice; make sure that it has no power, then repeat "

@@ -171,10 +171,11 @@ class Departure:
     def tick(self) -> None:
         """Reply to the clients whose wait has ended. A shutdown or an agent stop then continues anyway."""
         success = ExitStatus.SUCCESS
-        self._reply_overdue(self._shutdown_clients, success, "going down without the cluster's word")
-        text = "going while the cluster takes units for running here"
+        text = "shutting down without notifying the cluster: the change was not committed in time"
+        self._reply_overdue(self._shutdown_clients, success, text)
+        text = "shutting down while the cluster still counts units as running on this node"
         self._reply_overdue(self._final_clients, success, text)
-        text = "the log did not accept it and units run on: the fuse will reset this machine"
+        text = "the change was not committed and units still run: the watchdog will reset this node"
         self._reply_overdue(self._agent_stop_clients, success, text if self._may_watchdog_fire() else "")
         self._reply_overdue(self._leave_clients, ExitStatus.TIMEOUT, self._explain_delay())
         if not self._leave_clients and self._is_forced:

@@ -90,7 +90,7 @@ def _last_alarm(state: ClusterState, row: Row, node: NodeName) -> str:
     since = grant.epoch if grant is not None else state.applied
     texts = [alarm.text for index, alarm in state.alarms
             if (alarm.node, alarm.unit) == (node, row.unit) and index > since]  # fmt: skip
-    return f"which has told: {texts[-1]}" if texts else ""
+    return f"which reported: {texts[-1]}" if texts else ""
 
 
 class StartCheck:

@@ -265,7 +265,7 @@ class FailureDetector:
             return ""
         if self._lacks_reports(name) and loss.reported_at > self._view.now:
             return ""
-        return "its stream fell silent" if loss.is_silent else "its stream was reset, and it is not back"
+        return "its heartbeats timed out" if loss.is_silent else "its stream was reset, and it is not back"
 
     def _lost_not_before(self, name: NodeName, loss: _Loss) -> Usec:
         """Return the earliest time at which a disconnected node may be declared lost.
@@ -310,6 +310,6 @@ class FailureDetector:
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
         if row.has_watchdog and row.state is NodeState.LOST and self._lease.has_expired(name):
-            self._fencing.proved(name, row, Proof.LEASE, "its lease and its fuse ran out")
+            self._fencing.proved(name, row, Proof.LEASE, "its lease and its watchdog have expired")
         elif name not in self._view.connected:
             self._fencing.fence(name, row)

@@ -96,7 +96,7 @@ class Fencing:
             attempts.until = Usec(view.now + RETRY_USEC)
         elif not row.has_watchdog:
             lack = "no node that is here has a device for it" if fencers else "it has no fence device"
-            self._alarm(name, attempts, f"{lack}, and no fuse")
+            self._alarm(name, attempts, f"{lack}, and its watchdog is not armed")
 
     def _send(self, name: NodeName, row: NodeRow, attempts: _Attempts, fencer: NodeName) -> None:
         self._count += 1

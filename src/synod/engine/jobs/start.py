@@ -258,7 +258,7 @@ class StartRequests:
         if isinstance(request, PendingGate) and self.cancellations.is_canceled(request):
             self._cancel(request)
         elif request.state is not RequestState.COMMITTED or not self._view.is_current:
-            self.waiters.show(request, "waiting for the cluster's log to accept the wish")
+            self.waiters.show(request, "waiting for the cluster to commit the request")
         elif isinstance(request, PendingGate):
             self._check_gate(request, may_check=may_check)
         elif isinstance(request, PendingAwait):

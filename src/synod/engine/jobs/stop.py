@@ -284,7 +284,7 @@ class StopRequests:
         for client in clients:
             unit, _ = self._committing.pop(client)
             self._only_here[unit] = self._view.row(unit).revision
-            text = f"Stopping '{unit}' on this node only: the log did not accept the wish in time."
+            text = f"Stopping '{unit}' on this node only: the stop request was not committed in time."
             self._view.outbox.report(MessageId.REQUEST_LOCAL_ONLY, PRIORITY_WARNING, text, unit)
             self._barriers.raise_(unit, client)
 

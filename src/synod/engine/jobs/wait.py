@@ -60,7 +60,7 @@ class StopWait:
             return
         elif lost:
             hint = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
-            text = f"{command.unit} may still run on {', '.join(lost)}, from where nothing is heard; {hint}"
+            text = f"{command.unit} may still run on {', '.join(lost)}, which cannot be reached; {hint}"
             self._waiters.end(command, ExitStatus.OUTCOME_UNKNOWN, text)
         else:
             self._waiters.end(command, ExitStatus.SUCCESS, "")

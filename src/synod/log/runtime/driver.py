@@ -226,7 +226,7 @@ class Driver:
             raise TooLargeError(f"{len(payload)} bytes; an entry has at most {PAYLOAD_BYTES_MAX}")
         if req is not None:
             if req.boot == self._boot and self._numbers.is_forgotten(req.seq):
-                raise OutcomeUnknownError("nobody can tell any more whether the payload was committed", req)
+                raise OutcomeUnknownError("it is no longer known whether the payload was committed", req)
             return await self._append(req, payload, timeout_usec)
         req = ReqId(client=self._name, boot=self._boot, seq=self._numbers.take())
         try:
@@ -361,7 +361,7 @@ def _is_in_effect(operation: Operation, node: NodeName, members: Configuration) 
 
 
 def _late_append(req: ReqId) -> SynodError:
-    return OutcomeUnknownError("nobody said in time whether the payload was committed", req)
+    return OutcomeUnknownError("timed out; the payload may or may not have been committed", req)
 
 
 def _late_barrier(_: int) -> SynodError:
@@ -369,8 +369,8 @@ def _late_barrier(_: int) -> SynodError:
 
 
 def _late_change(change: Change) -> SynodError:
-    return IndefiniteError(f"nobody said in time whether '{change[1]}' was changed: {change[0].value}")
+    return IndefiniteError(f"timed out; '{change[1]}' may or may not have changed: {change[0].value}")
 
 
 def _late_transfer(to: NodeName) -> SynodError:
-    return IndefiniteError(f"'{to}' did not say in time that it leads")
+    return IndefiniteError(f"'{to}' did not confirm its leadership in time")

@@ -228,7 +228,7 @@ class _Translator:
         """Let a unit move those that it goes with, or not; here it is the same for all of them."""
         said = self.result.influence.get(unit, {})
         if False in said and True in said:
-            what, hint = f"influence of {unit}", "it has a say in where all are that it goes with"
+            what, hint = f"influence of {unit}", "it influences all units that it is colocated with"
             self.result.dropped.append(Dropped(line=said[False].line, what=what, hint=hint))
         elif False in said:
             self.result.say(unit, "Influence", "no")
