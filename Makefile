@@ -67,7 +67,7 @@ containers: $(if $(IS_ROOT),host)
 SEEDS := 100000
 FROM := 0
 
-soak: setup ## storms of 100,000 seeds in the simulator (two hours); stops at the first that breaks an invariant
+soak: setup ## fuzz runs with 100,000 seeds in the simulator (two hours); stops at the first that breaks an invariant
 	@PYTHONPATH=src:tools $(VENV)/bin/python -B -m soak.soak --from $(FROM) --seeds $(SEEDS) --compiled $(BUILD)/soak \
 		$(if $(findstring k,$(firstword -$(MAKEFLAGS))),--keep-going)
 

@@ -59,6 +59,7 @@ def test_spelling() -> None:
         BIN / "codespell",
         "src",
         "man",
+        "docs",
         "units",
         "generators",
         "libexec",
