@@ -317,7 +317,7 @@ _INJECTORS: Final[dict[str, _Injector]] = {
     "cancel": _cancel,
     "timeout": _time_out,
     "agent": _stop_agent,
-    "weather": _fault_rates,
+    "fault rates": _fault_rates,
     "reload": _reload,
     "reexec": _reexecute,
     "disk": _break_disk,

@@ -91,9 +91,9 @@ def _with_groups(rng: Rng, specs: list[UnitSpec]) -> list[UnitSpec]:
 
 def with_job_interference(rng: Rng, faults: list[Fault]) -> list[Fault]:
     """Return the faults of a fuzz run, in some runs with more that interfere with the jobs they cause."""
-    if not rng.fork("meddler").chance(RARELY):
+    if not rng.fork("has interference").chance(RARELY):
         return faults
-    own, found = rng.fork("meddling"), list[Fault]()
+    own, found = rng.fork("interference"), list[Fault]()
     for fault in faults:
         found.append(fault)
         if fault.name in _CAUSES and own.chance(0.5):
@@ -153,7 +153,7 @@ _WEIGHTS: Final = {
     "startd": 4,
     "stopd": 3,
     "agent": 2,
-    "weather": 3,
+    "fault rates": 3,
     "reload": 2,
     "reexec": 3,
     "disk": 2,
@@ -213,9 +213,9 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
                 instances=rng.pick((1, 1, 1, 1, 1, 2, None)),
                 dependency_timeout_usec=Usec(rng.pick((5, 20, 90)) * USEC_PER_SEC),
                 uses=(Use(attribute="memory", amount=room.between(1, 3)),) if is_scarce else (),
-                **draw_affinities(rng.fork("liking", unit), [name for name in units if name != unit]),
+                **draw_affinities(rng.fork("affinity", unit), [name for name in units if name != unit]),
                 **draw_placement(rng, names),
-                **draw_rare_dependency(rng.fork("company", unit), earlier),
+                **draw_rare_dependency(rng.fork("rare dependency", unit), earlier),
                 is_managed=not rng.fork("manage", unit).chance(0.1),
                 fails_back=rng.fork("failback", unit).chance(0.3),
                 tickets=(TICKET,) if rng.fork("ticket", unit).chance(0.15) else (),
@@ -329,7 +329,7 @@ def draw_overlap(rng: Rng, world: World) -> list[Fault]:
 
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: MakeNode = Node) -> FuzzRun:
     """Draw a world and a schedule; ``kept`` selects the faults to inject by number."""
-    rng = Rng("storm", seed)
+    rng = Rng("fuzz", seed)
     names = tuple(NodeName(f"n{number}") for number in range(1, rng.pick((2, 3, 3, 3, 4, 5)) + 1))
     world = World(seed, names, draw_specs(rng, names), make_node=make_node)
     units = tuple(next(iter(world.machines.values())).specs)
@@ -338,7 +338,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
     for machine in world.machines.values():
         machine.behaviours.update({unit: draw_behaviour(rng) for unit in units})
         for unit in units:
-            draw_stop_failures(rng.fork("resistance", machine.name, unit), machine.behaviours[unit])
+            draw_stop_failures(rng.fork("stop failure", machine.name, unit), machine.behaviours[unit])
             if unit not in upheld and rng.fork("brief", unit).chance(0.1):  # else it never ends
                 machine.behaviours[unit].is_brief, machine.behaviours[unit].linger_usec = True, 0
         machine.enabled = [unit for unit in units if rng.chance(0.3)]

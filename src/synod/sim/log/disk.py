@@ -28,7 +28,7 @@ class Disk:
 
     def __init__(self, node: NodeName) -> None:
         self._path = Path(node) / "wal"
-        self._identity = Identity(cluster="storm", node=node)
+        self._identity = Identity(cluster="fuzz", node=node)
         self.replace()
 
     def replace(self) -> None:

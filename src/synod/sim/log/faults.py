@@ -190,7 +190,7 @@ _INJECTORS: Final[dict[str, tuple[_Injector, int]]] = {
     "change": (_change, 8),
     "transfer": (_transfer, 3),
     "power": (_power, 3),
-    "doom": (_schedule_crash, 3),
+    "crash soon": (_schedule_crash, 3),
     "blackout": (_blackout, 1),
     "fence": (_fence, 3),
     "freeze": (_freeze, 3),
@@ -201,7 +201,7 @@ _INJECTORS: Final[dict[str, tuple[_Injector, int]]] = {
     "split": (_split, 4),
     "cut": (_cut, 3),
     "heal": (_heal, 9),
-    "weather": (_fault_rates, 2),
+    "fault rates": (_fault_rates, 2),
 }
 WEIGHTED_NAMES: Final = tuple(name for name, (_, weight) in _INJECTORS.items() for _ in range(weight))
 """Each name as often as it is to be drawn."""

@@ -57,7 +57,7 @@ class FuzzRun:
 
 def make_fuzz_run(seed: int, kept: Sequence[int] | None = None) -> FuzzRun:
     """Draw a world and a schedule; ``kept`` selects the faults to inject by number."""
-    rng = Rng("log storm", seed)
+    rng = Rng("log fuzz", seed)
     voters, joiners = rng.pick((1, 2, 2, 3, 3, 3, 4, 5, 5)), rng.pick((0, 0, 1, 2))
     names = [f"n{number + 1}" for number in range(voters + joiners)]
     world = SeededWorld(names[:voters], names[voters:], seed)
