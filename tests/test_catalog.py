@@ -59,7 +59,7 @@ def test_messages_about_a_unit_name_it():
     about_units = [
         name
         for name in entries()
-        if name.startswith(("UNIT_", "WISH_", "ROGUE", "SPEC", "BARRIER", "CYCLE", "STOP"))
+        if name.startswith(("UNIT_", "REQUEST_", "ROGUE", "SPEC", "BARRIER", "STOP"))
     ]
     assert all("@OBJECT_SYSTEMD_UNIT@" in entries()[name][2] for name in about_units)
 
