@@ -54,7 +54,7 @@ def test_a_later_agent_waits_to_learn_where_a_unit_comes_from(files, paths):
     later = GateFiles(paths)
     later.take_over()
     assert (paths.environments / "db.service").read_text() == "SYNOD_EPOCH=17\nSYNOD_INSTANCE=0\n"
-    assert later.mend() == ()
+    assert later.repair() == ()
 
 
 @given(
@@ -204,11 +204,11 @@ def test_prepare_keeps_what_is_there_and_removes_debris(files, paths):
 def test_what_the_agent_did_not_write_is_removed(files, paths):
     files.write_grant(grant())
     files.mark_up("web.service")
-    assert files.mend() == ()
+    assert files.repair() == ()
     (paths.grants / "web.service").write_text("epoch=1\ninstance=0\nincarnation=0f3c.0\n")
     (paths.up / "db.service").symlink_to("/nowhere")
     paths.lease.touch()
-    told = files.mend()
+    told = files.repair()
     assert [text.partition("'")[2].partition("'")[0] for text in told] == [
         str(path) for path in (paths.grants / "web.service", paths.lease, paths.up / "db.service")
     ]
@@ -216,19 +216,19 @@ def test_what_the_agent_did_not_write_is_removed(files, paths):
     assert list(files.grants()) == ["db.service"]
     assert files.up_units() == ("web.service",)
     assert not files.has_lease
-    assert files.mend() == ()
+    assert files.repair() == ()
 
 
 def test_what_somebody_changed_is_written_again(files, paths):
     files.write_grant(grant())
     path = paths.grants / "db.service"
     path.write_text("epoch=18\n")
-    (told,) = files.mend()
+    (told,) = files.repair()
     assert told == f"'{path}' was changed by somebody; written again"
     assert files.grants() == {"db.service": grant()}
     path.unlink()
     path.symlink_to(paths.environments / "db.service")
-    assert len(files.mend()) == 1
+    assert len(files.repair()) == 1
     assert files.grants() == {"db.service": grant()}
 
 
@@ -236,14 +236,14 @@ def test_in_quiet_folders_a_few_files_are_compared_at_a_time_and_new_ones_found_
     units = [f"u{number}.service" for number in range(4 * SAMPLE_MAX)]
     for unit in units:
         files.mark_up(unit)
-    assert files.mend() == files.mend() == ()
+    assert files.repair() == files.repair() == ()
     (paths.up / units[0]).write_text("overwritten in place")
-    assert [len(files.mend()) for _ in range(4)] == [0, 0, 0, 1]
+    assert [len(files.repair()) for _ in range(4)] == [0, 0, 0, 1]
     for forged in (paths.lease, paths.grants / "web.service"):
-        assert files.mend() == files.mend() == ()
+        assert files.repair() == files.repair() == ()
         forged.touch()
         os.utime(forged.parent, ns=(0, 0))  # which hides nothing
-        assert len(files.mend()) == 1
+        assert len(files.repair()) == 1
         assert not forged.exists()
 
 
@@ -254,11 +254,11 @@ def test_the_files_of_an_earlier_agent_are_taken_over(files, paths):
     later = GateFiles(paths)
     later.prepare()
     later.take_over()
-    assert later.mend() == ()
+    assert later.repair() == ()
     assert later.grants() == {"db.service": grant()}
     assert later.has_lease
     assert later.remove_grant("db.service")
-    assert later.mend() == ()
+    assert later.repair() == ()
 
 
 def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, paths):
@@ -278,7 +278,7 @@ def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, pa
         files.write_saved_state(unit, saved_state)
     assert GateFiles(paths).saved_states() == saved_states
     files.remove_saved_states()
-    assert (files.saved_states(), files.mend()) == ({}, ())
+    assert (files.saved_states(), files.repair()) == ({}, ())
 
 
 @pytest.mark.parametrize(

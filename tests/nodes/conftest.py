@@ -88,7 +88,7 @@ ExecStart=/bin/sleep infinity
 @pytest.fixture
 def cluster(booted: Cluster) -> Cluster:
     """The shared cluster with db on node1 and web on node2, both stopped."""
-    booted.mend()
+    booted.repair()
     if not all(booted.show(unit).get("reports") for unit in ("web.service", "db.service")):
         booted.install(db_service=DB, web_service=WEB)
     for unit in ("web.service", "db.service"):

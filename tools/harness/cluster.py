@@ -131,7 +131,7 @@ class Cluster:
             self._fail(TimedOutError(f"not within {timeout:g} s: {what}"))
         return time.monotonic() - begin
 
-    def autopsy(self) -> str:
+    def diagnostics(self) -> str:
         """Return the jobs, the cluster status and the end of the journal of every member that is on."""
         commands = (
             ("systemctl", "list-jobs", "--no-pager"),
@@ -149,7 +149,7 @@ class Cluster:
         return "\n".join(sections)
 
     def _fail(self, error: SynodError, details: str = "") -> NoReturn:
-        error.add_note(f"{details}\n{self.autopsy()}")
+        error.add_note(f"{details}\n{self.diagnostics()}")
         raise error
 
     # Machines
@@ -244,7 +244,7 @@ class Cluster:
         try:
             yield
         finally:
-            self.mend()
+            self.repair()
             rows = self.rows()
             for name in [name for name in units if name in rows]:
                 self.stop(name)
@@ -265,9 +265,9 @@ class Cluster:
         try:
             yield
         finally:
-            self.wash()
+            self.remove_test_files()
 
-    def wash(self) -> None:
+    def remove_test_files(self) -> None:
         """Remove the ``dirty`` files, and reload."""
         for node, path in self.dirty:
             if not self.lab.is_on(node):
@@ -358,12 +358,12 @@ class Cluster:
         """Wait until ``is_settled``."""
         self.wait(self.is_settled, "all nodes are online", max(_SETTLE_SEC, self.wait_sec))
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """Undo cut links, power losses, stopped agents and ``dirty`` files, and settle."""
         if self.lab.state.cuts:
             self.lab.heal()
         self.power_on([node for node in self.members if not self.lab.is_on(node)])
-        self.wash()
+        self.remove_test_files()
         for node in self.members:
             if self.ask(node, "list-nodes")[0] != 0:
                 self.ok(node, "systemctl", "start", "synod.service")

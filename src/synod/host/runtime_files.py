@@ -173,7 +173,7 @@ class GateFiles:
                 _replace(path, "".join(left))
         self._known = {path: _Written(_text(Path(path)) or "", mark) for path, mark in self._present()}
 
-    def mend(self) -> tuple[str, ...]:
+    def repair(self) -> tuple[str, ...]:
         """Remove what this agent did not write, and write again what was changed; return what that was.
 
         A file that somebody put there is no grant: only the log gives one. It changes its folder, and is

@@ -389,7 +389,7 @@ def test_two_dead_nodes_leave_the_third_without_a_word_to_say(running: Cluster) 
     refused = running.run("node1", "synodctl", "start", "web.service")
     assert (refused.returncode, refused.stderr.count("\n")) == (8, 1)
     running.wait(lambda: not running.active("db.service"), "node1 gives up what others might run")
-    running.mend()
+    running.repair()
     running.wait(lambda: running.active("db.service") == ["node1"], "db is back")
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back after its node's reboot")
 
@@ -400,7 +400,7 @@ def test_the_stop_of_a_provider_without_power_stops_what_requires_it(running: Cl
     running.wait(lambda: running.states()["node1"] != "online", "node1 is missed")
     running.ok("node3", "synodctl", "stop", "--wait", "db.service")
     running.wait(lambda: not running.active("web.service"), "web is down")
-    running.mend()
+    running.repair()
     running.ok("node3", "systemctl", "start", "db.service")
     running.wait(lambda: running.active("web.service") == ["node2"], "web is back with db")
 

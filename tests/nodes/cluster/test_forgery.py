@@ -168,7 +168,7 @@ def stepped(cluster: Cluster, tmp_path: Path) -> Iterator[Cluster]:
     try:
         yield cluster
     finally:
-        cluster.mend()
+        cluster.repair()
         for node in NODES:
             cluster.ok(node, "rm", "-rf", "/run/step", "/etc/systemd/system/synod.service.d/step.conf")
             cluster.ok(node, "systemctl", "daemon-reload")

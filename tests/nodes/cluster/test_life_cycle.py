@@ -233,7 +233,7 @@ def guest(cluster: Cluster) -> Iterator[Cluster]:
         yield cluster
     finally:
         if cluster.ask("node4", "status")[0] != 6:
-            cluster.mend()
+            cluster.repair()
             cluster.ok("node4", "synodctl", "leave")
         cluster.members = NODES
         cluster.wait(

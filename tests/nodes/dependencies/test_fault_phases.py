@@ -26,7 +26,7 @@ def test_power_loss_of_the_provider_in_every_phase(cluster: Cluster) -> None:
     try:
         outcomes = runner.run(FAULT)
     finally:
-        cluster.mend()
+        cluster.repair()
         runner.clear()
     found = {phase.text: complaints(phase, FAULT, outcome) for phase, outcome in outcomes.items()}
-    assert not any(found.values()), f"{found}\n{cluster.autopsy()}"
+    assert not any(found.values()), f"{found}\n{cluster.diagnostics()}"

@@ -106,5 +106,5 @@ def test_nor_is_a_poweroff_that_cancels_a_start(pair: Cluster) -> None:
     pair.run("node2", "systemctl", "poweroff")
     pair.wait(lambda: not pair.lab.is_on("node2"), "it is off", timeout=60)
     assert pair.show("user.service")["desired"] == "started"
-    pair.mend()
+    pair.repair()
     check_comes_back(pair)

@@ -106,7 +106,7 @@ def test_a_log_in_etcd_from_the_first_join_to_a_power_loss(trio: Cluster) -> Non
     trio.lab.kill(victim)
     trio.wait(lambda: copies(trio.lab, "db")[-1].node != victim, "db runs elsewhere", timeout=20)
     took = copies(trio.lab, "db")[-1].since - since
-    assert took <= rows["db.service"]["lease_of_leader_usec"] / 1e6 + STARTS_SEC, trio.autopsy()
+    assert took <= rows["db.service"]["lease_of_leader_usec"] / 1e6 + STARTS_SEC, trio.diagnostics()
     told = trio.ok("node3", "synodctl", "why", "db.service", f"--at={since:.0f}")
     assert f"db.service is placed on {victim} (since " in told
     trio.lab.boot(victim)
@@ -129,7 +129,7 @@ def kill_as_soon_as(cluster: Cluster, node: str, condition: Callable[[], bool]) 
     """Cut a node's power within milliseconds of a sign."""
     deadline = time.monotonic() + 30
     while not condition():
-        assert time.monotonic() < deadline, cluster.autopsy()
+        assert time.monotonic() < deadline, cluster.diagnostics()
         time.sleep(0.001)
     cluster.lab.kill(node)
 
@@ -193,4 +193,4 @@ def test_the_others_wait_for_a_longer_lease(trio: Cluster) -> None:
     trio.lab.kill(victim)
     trio.wait(lambda: copies(trio.lab, "db")[-1].node != victim, "db runs elsewhere", timeout=3 * LONG_SEC)
     took = copies(trio.lab, "db")[-1].since - since
-    assert LONG_SEC - 1 < took <= bound["lease_of_leader_usec"] / 1e6 + STARTS_SEC, trio.autopsy()
+    assert LONG_SEC - 1 < took <= bound["lease_of_leader_usec"] / 1e6 + STARTS_SEC, trio.diagnostics()

@@ -28,7 +28,7 @@ def plain(cluster: Cluster) -> Iterator[Cluster]:
     try:
         yield cluster
     finally:
-        cluster.mend()
+        cluster.repair()
         cluster.ask("node3", "stop", unit="old.service", wait=True)
         for node in NODES:
             cluster.run(node, "systemctl", "stop", "old.service")

@@ -247,7 +247,7 @@ class RunningMember:
         while True:
             await self._files_timer.take()
             try:
-                for text in self._gate_files.mend():
+                for text in self._gate_files.repair():
                     self.feed(Forged(text=text))
             except StorageError as error:
                 if str(error) != trouble:
