@@ -76,11 +76,19 @@ def test_a_committed_leave_continues_after_a_forced_leave_times_out(*, is_commit
 def test_a_forced_leave_continues_after_the_proposal_times_out() -> None:
     node = LeavingNode()
     node.force()
-    assert node.step(LEAVE_USEC) == (dict.fromkeys((ORDINARY, FORCED), ExitStatus.OUTCOME_UNKNOWN), False)
+    assert node.step(LEAVE_USEC) == ({ORDINARY: ExitStatus.TIMEOUT}, False)
     assert node.view.is_leaving
     node.is_holding = False
-    node.departure.reconcile()
-    assert Left() in node.view.outbox.take()
+    assert node.step(LEAVE_USEC) == ({FORCED: ExitStatus.SUCCESS}, True)
+
+
+def test_a_forced_leave_still_times_out_after_the_proposal_has() -> None:
+    """Otherwise the node would be online in the log, and start none of the units that it is granted."""
+    node = LeavingNode()
+    node.force()
+    node.step(LEAVE_USEC)
+    assert node.step(2 * LEAVE_USEC) == ({FORCED: ExitStatus.TIMEOUT}, False)
+    assert not node.view.is_leaving
 
 
 @pytest.mark.parametrize("is_committed", [True, False])

@@ -74,7 +74,8 @@ class DepartureInput(Enum):
 
 
 # A forced leave does not withdraw the proposal of ``left``, so its result may arrive in FORCED or in LEFT.
-# It cannot arrive in STAYING: the proposal times out before a forced leave that began later.
+# It cannot arrive in STAYING: the proposal times out before a forced leave that began later, and
+# Components.ticking runs the proposals' timers before this component's.
 DEPARTURE_TRANSITIONS: Final = Transitions({
     DepartureState.STAYING: {
         DepartureInput.LEAVE: DepartureState.LEAVING,
@@ -301,8 +302,9 @@ class Departure:
             return
         self._apply(DepartureInput.OUTCOME_UNKNOWN)
         self._propose_online()
-        text = "the cluster's log did not accept it; the node may or may not have left"
-        self._reply_all(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, text)
+        if not self._is_forced:  # a forced leave keeps its clients, because their deadline is its timeout
+            text = "the cluster's log did not accept it; the node may or may not have left"
+            self._reply_all(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, text)
 
     def _finish_leave(self, cause: DepartureInput) -> None:
         self._apply(cause)
