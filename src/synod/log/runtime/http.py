@@ -56,7 +56,7 @@ class HttpConnection:
         reader, writer = await asyncio.open_connection(
             sock=connection, ssl=tls, server_hostname=host if tls is not None else None, limit=LINE_BYTES_MAX
         )
-        place = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        place = f"[{host}]:{port}" if ":" in host else f"{host.encode('idna').decode()}:{port}"
         return cls(reader, writer, {"Host": place, **fields}, bytes_max)
 
     def close(self) -> None:
