@@ -15,7 +15,7 @@ from synod.base.ids import Epoch, NodeName
 from synod.engine.protocol.effects import Effect, PingWatchdog, Send
 from synod.engine.protocol.events import Event
 from synod.engine.protocol.requests import Drain, MoveTo, StartUnits, StopUnits
-from synod.engine.units.exclusive_state import inherited
+from synod.engine.units.exclusive_state import restore_runs
 from synod.model.commands import Desired, Release, StopReason
 from synod.model.saved_state import SavedExclusiveRun
 from synod.model.spec import UnitSpec
@@ -425,8 +425,8 @@ def test_a_saved_state_from_another_node_gives_back_no_grant() -> None:
     """Two instances may have one epoch."""
     ending = Release(unit=u("db"), node=NodeName("a"), epoch=Epoch(7), ending=StopReason.FAILED)
     saved_states = {u("db"): SavedExclusiveRun(release=ending)}
-    assert inherited(NodeName("a"), {}, saved_states)[u("db")].exit_report == ending
-    assert inherited(NodeName("b"), {}, saved_states) == {}
+    assert restore_runs(NodeName("a"), {}, saved_states)[u("db")].exit_report == ending
+    assert restore_runs(NodeName("b"), {}, saved_states) == {}
 
 
 def test_a_oneshot_that_completed_without_an_agent_is_not_repeated() -> None:
@@ -573,4 +573,4 @@ def test_a_start_that_finds_no_lease_under_a_new_agent_is_made_again(msec: int) 
 
 
 def test_an_open_gate_without_a_grant_asks_no_watchdog_of_the_next_agent() -> None:
-    assert list(inherited(NodeName("a"), {u("db"): Epoch(7), u("web"): Epoch(0)}, {})) == [u("db")]
+    assert list(restore_runs(NodeName("a"), {u("db"): Epoch(7), u("web"): Epoch(0)}, {})) == [u("db")]

@@ -2,8 +2,9 @@
 """The nodes of a lab and the Synod cluster on them: run programs, query agents, read journals, cut power.
 
 Every tool and every test on real nodes drives its nodes through ``Cluster``. All waits are bounded.
-Timeouts are in seconds. A failure is a SynodError of one line; its note holds the state of all nodes, which
-pytest prints.
+Timeouts are in seconds. A failed command or wait is a SynodError of one line; its note holds the state of
+all nodes, which pytest prints. Queries go to node3 unless a node is given, so a cluster of two must give
+one.
 """
 
 import contextlib
@@ -137,7 +138,7 @@ class Cluster:
             ("systemctl", "list-jobs", "--no-pager"),
             ("synodctl", "status"),
             ("synodctl", "list-units"),
-            ("sh", "-c", "ls -l /run/synod /run/synod/gates"),
+            ("sh", "-c", "ls -l /run/synod /run/synod/grant"),
             ("journalctl", "-n", "150", "-o", "short-precise", "--no-pager"),
         )
         sections = []
@@ -371,7 +372,7 @@ class Cluster:
 
     # Journals, read inside a running node
 
-    def moments(self, node: str, unit: str, message: str) -> list[float]:
+    def message_times(self, node: str, unit: str, message: str) -> list[float]:
         """Return when systemd logged a message id for a unit, in seconds of CLOCK_REALTIME."""
         match = (f"MESSAGE_ID={message}", f"UNIT={unit}")
         fields = "--output-fields=__REALTIME_TIMESTAMP,UNIT"
@@ -379,14 +380,14 @@ class Cluster:
         return [int(entry["__REALTIME_TIMESTAMP"]) / 1e6 for entry in journal.entries(text)]
 
     def last(self, node: str, unit: str, message: str) -> float:
-        """Return the last of ``moments``."""
-        return self.moments(node, unit, message)[-1]
+        """Return the last of ``message_times``."""
+        return self.message_times(node, unit, message)[-1]
 
     def journal(self, node: str, *match: str) -> str:
         """Return the matching messages of the current boot."""
         return self.ok(node, "journalctl", "-b", "-o", "cat", "--no-pager", *match)
 
-    def pace(self, node: str) -> str:
+    def heartbeat_msec(self, node: str) -> str:
         """Return the milliseconds between a node's heartbeats; an agent starts with the short interval."""
         agent = f"_SYSTEMD_INVOCATION_ID={self.invocation(node, 'synod.service')}"
         return ["125", *re.findall(r"Heartbeats go every (\d+) ms", self.journal(node, agent))][-1]
@@ -439,4 +440,6 @@ def join_all(cluster: Cluster) -> None:
     cluster.ok(first, "synodctl", "init", "--name", "test", "--address", cluster.lab.state.address(first))
     for node in others:
         cluster.ok(node, "synodctl", "join", first, "--token", cluster.ok(first, "synodctl", "token"))
-    cluster.wait(lambda: len(cluster.status().get("voters", ())) == len(cluster.members), "all nodes vote")
+    cluster.wait(
+        lambda: len(cluster.status(first).get("voters", ())) == len(cluster.members), "all nodes vote"
+    )

@@ -137,7 +137,7 @@ class Components:
             hand_over=log.hand_over,
             is_voter=lambda: view.me in log_core.electors,
             is_needed=lambda: log.is_needed,
-            is_holding=lambda: self.exclusive.is_holding,
+            may_run_any=lambda: self.exclusive.may_run_any,
             may_watchdog_fire=lambda: self.watchdog.may_fire,
         )
 

@@ -284,7 +284,7 @@ class Node:
     def _observe(self, unit: LocalUnit) -> None:
         was_stopping = self.view.observed(unit.unit).job == "stop"
         self.view.set_observed(unit)
-        is_over = self.view.jobs.unmark_if_stopped(unit) and was_stopping and unit.is_up
+        is_over = self.view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
         # While its hold still waits, the job has not failed: it was cancelled.
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
             # An earlier agent requested this stop job, so this agent gets no result for it.

@@ -12,16 +12,16 @@ from synod.engine.protocol.messages import (
     Announce,
     Barrier,
     BarrierDone,
-    Direct,
     FenceDone,
     FenceOrder,
     LeaseReply,
     LeaseRequest,
-    Passable,
+    PeerMessage,
     PrefetchHint,
     Reachability,
     Ready,
     Relay,
+    Relayable,
     RemoteJob,
     RemoteJobDone,
     Safety,
@@ -77,7 +77,7 @@ class PeerRouter:
         """Announce again on every route, because this node is a new incarnation."""
         self._greeted.clear()
 
-    def receive(self, peer: NodeName, message: Message | Direct | Relay) -> None:
+    def receive(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
         """Handle a message from a connected peer."""
         match message:
             case Relay(source=source, target=target, message=inner):
@@ -92,7 +92,7 @@ class PeerRouter:
             case _:
                 self._receive_direct(peer, message, by=peer)
 
-    def _receive_direct(self, peer: NodeName, message: Passable | Safety, *, by: NodeName) -> None:
+    def _receive_direct(self, peer: NodeName, message: Relayable | Safety, *, by: NodeName) -> None:
         components = self._components
         match message:
             case Announce():

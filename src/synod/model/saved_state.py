@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Saved state: facts that an agent passes to the next agent of the same boot, through files in /run.
 
-Neither the log nor PID 1 knows these facts. There is one file for each annotated unit and for each of its
-template units, and one record type for each kind of file. A record whose fields all have their defaults is
-equivalent to no file.
+Neither the log nor PID 1 knows these facts. An annotated unit may have a file for itself, its gate, its
+hold, its bound target and its pending target. Each kind of file has its own record type. A record whose
+fields all have their defaults is equivalent to no file.
 """
 
 from collections.abc import Callable
@@ -126,7 +126,8 @@ def parse_saved_state(text: str) -> SavedState | None:
     if kind is None:
         return None
     make: Callable[..., SavedState] = kind
-    return make(**{field.name: _parse(field.name, lines.get(field.name, "")) for field in fields(kind)})
+    texts = ((field, lines.get(field.name, "")) for field in fields(kind))
+    return make(**{field.name: _parse(field.name, field.default, text) for field, text in texts})
 
 
 def _format(value: object) -> str:
@@ -137,7 +138,7 @@ def _format(value: object) -> str:
     return "1" if value is True else str(value)
 
 
-def _parse(name: str, text: str) -> object:
+def _parse(name: str, default: object, text: str) -> object:
     if name == "release":
         return _parse_release(text)
     if name == "stopped_by":
@@ -145,8 +146,9 @@ def _parse(name: str, text: str) -> object:
     if name == "overridden":
         items = (item.partition("/") for item in text.split())
         return tuple((unit, int(at)) for unit, _, at in items if is_unit_name(unit) and at.isdecimal())
-    if name.startswith("is_"):
+    if isinstance(default, bool):
         return text == "1"
+    assert isinstance(default, int), f"no parser for the field {name}"
     return int(text) if text.isdecimal() else 0
 
 

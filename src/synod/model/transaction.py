@@ -24,8 +24,8 @@ CIRCLES_MAX: Final = 5
 """How often the end of a unit may lead to its own start; StartLimitBurst= has the same default."""
 
 
-def holder(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
-    """Name a unit with which this one went down, and is to come back; ``but`` are items of Row.held."""
+def stopping_cause(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
+    """Return a unit whose stop keeps this unit down, ignoring the ``Row.stopped_with`` items in ``but``."""
     row = rows.get(unit)
     if row is None or not row.stopped_with:
         return None
@@ -112,7 +112,7 @@ def _is_cut(rows: Rows, unit: UnitName) -> bool:
         row = rows.get(current)
         if row is None or row.spec is None or _runs_on(row, row.spec):
             continue
-        if row.desired is Desired.STOPPED or holder(rows, current) is not None:
+        if row.desired is Desired.STOPPED or stopping_cause(rows, current) is not None:
             stopped.append(current)
             continue
         for name in (*row.spec.needed, *row.spec.requires_any):
@@ -463,7 +463,7 @@ class Transaction:
 
     def _stopped_by(self, row: Row) -> Row | None:
         """Return a unit that has done its work, and whose end took this one down, or what it needs."""
-        holders = [holder(self._rows, name) for name in pulled_in(self._rows, row.unit)]
+        holders = [stopping_cause(self._rows, name) for name in pulled_in(self._rows, row.unit)]
         return next((self._rows[name] for name in holders if name and self._rows[name].is_done), None)
 
     def _recheck_later(self, row: Row) -> None:
@@ -501,6 +501,6 @@ class Transaction:
     def _is_under_way(self, unit: UnitName) -> bool:
         """Whether a unit runs, or is to, and nobody wants it down."""
         row = self._rows.get(unit)
-        if row is None or row.desired is Desired.STOPPED or holder(self._rows, unit) is not None:
+        if row is None or row.desired is Desired.STOPPED or stopping_cause(self._rows, unit) is not None:
             return False
         return (row.is_wanted and not row.is_left_down) or row.is_seen_up

@@ -16,7 +16,7 @@ from synod.model.placement import Share
 from synod.model.rows import Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.transaction import Transaction, holder
+from synod.model.transaction import Transaction, stopping_cause
 from synod.model.unit_state import UP_STATES
 from synod.sim.checks.base import has_share, is_active
 from synod.sim.core.violation import StuckError, ViolationError
@@ -175,7 +175,7 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     row = node.state.rows.get(unit)
     if row is None or row.spec is None or unit in seen:
         return False
-    if holder(node.state.rows, unit) is not None:
+    if stopping_cause(node.state.rows, unit) is not None:
         return True
     if not row.spec.is_exclusive:
         return not any(is_active(machine, unit) for machine in world.machines.values())

@@ -29,14 +29,14 @@ class LeavingNode:
             self.view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
         self.requests: list[ReqId] = []
         self.proposals = Proposals(A, "1", lambda request, _: self.requests.append(request))
-        self.is_voter = self.is_holding = True
+        self.is_voter = self.may_run_any = True
         self.departure = Departure(
             self.view,
             self.proposals,
             hand_over=lambda: None,
             is_voter=lambda: self.is_voter,
             is_needed=lambda: False,
-            is_holding=lambda: self.is_holding,
+            may_run_any=lambda: self.may_run_any,
             may_watchdog_fire=lambda: False,
         )
         self.departure.leave(ORDINARY)
@@ -78,7 +78,7 @@ def test_a_forced_leave_continues_after_the_proposal_times_out() -> None:
     node.force()
     assert node.step(LEAVE_USEC) == ({ORDINARY: ExitStatus.TIMEOUT}, False)
     assert node.view.is_leaving
-    node.is_holding = False
+    node.may_run_any = False
     assert node.step(LEAVE_USEC) == ({FORCED: ExitStatus.SUCCESS}, True)
 
 
@@ -95,7 +95,7 @@ def test_a_forced_leave_still_times_out_after_the_proposal_has() -> None:
 def test_a_result_after_a_forced_leave_has_ended_changes_nothing(*, is_committed: bool) -> None:
     node = LeavingNode()
     node.force()
-    node.is_holding = node.is_voter = False
+    node.may_run_any = node.is_voter = False
     assert node.step() == (dict.fromkeys((ORDINARY, FORCED), ExitStatus.SUCCESS), True)
     if is_committed:
         node.commit()

@@ -50,7 +50,7 @@ def test_everybody_knows_what_each_node_says_of_itself(cluster: Cluster) -> None
 
 def test_heartbeats_are_slow_where_no_fence_device_could_use_the_time(cluster: Cluster) -> None:
     for node in NODES:
-        cluster.wait(lambda node=node: cluster.pace(node) == "275", f"{node} is calm")  # type: ignore[misc]
+        cluster.wait(lambda node=node: cluster.heartbeat_msec(node) == "275", f"{node} is calm")  # type: ignore[misc]
 
 
 def test_a_frozen_agent_is_suspected_by_all_and_suspects_nobody_when_it_goes_on(cluster: Cluster) -> None:

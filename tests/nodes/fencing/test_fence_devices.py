@@ -61,7 +61,7 @@ def watchdogs(cluster: Cluster) -> list[str]:
 
 
 def test_power_loss_is_proved_by_the_device(pair: Cluster) -> None:
-    pair.wait(lambda: all(pair.pace(node) == "125" for node in NODES), "heartbeats are fast")
+    pair.wait(lambda: all(pair.heartbeat_msec(node) == "125" for node in NODES), "heartbeats are fast")
     victim, since = holder(pair), time.time()
     pair.lab.kill(victim)
     assert took_over(pair, victim, since) <= FENCED_SEC

@@ -94,10 +94,12 @@ def test_one_timer_elapses_and_its_unit_runs_where_it_belongs(cluster: Cluster) 
         for node in NODES:
             cluster.ok(node, "systemctl", "start", "tick.timer")
         (home,) = cluster.active("tick.timer")
-        cluster.wait(lambda: len(cluster.moments("node2", "tick.service", STARTING)) >= 3, "three runs")
-        runs = cluster.moments("node2", "tick.service", STARTING)
+        cluster.wait(
+            lambda: len(cluster.message_times("node2", "tick.service", STARTING)) >= 3, "three runs"
+        )
+        runs = cluster.message_times("node2", "tick.service", STARTING)
         assert all(later - earlier > 1 for earlier, later in pairwise(runs))
-        assert cluster.moments("node1", "tick.service", STARTING) == []
+        assert cluster.message_times("node1", "tick.service", STARTING) == []
         assert "failed" not in cluster.journal(home, "UNIT=tick.service").lower()
         assert cluster.systemctl("node3", "start", "tick.service") == 0
         cluster.ok(home, "systemctl", "stop", "tick.timer")
@@ -120,7 +122,7 @@ def test_a_oneshot_elsewhere_has_done_its_work_and_one_that_was_skipped_has_not(
         for node, count in (("node2", 2), ("node1", 3), ("node2", 4)):
             assert cluster.systemctl(node, "start", "work.service") == 0
             cluster.wait(lambda: not cluster.show("work.service")["placed_on"], "the grant is given back")
-            assert len(cluster.moments("node2", "work.service", STARTING)) == count
+            assert len(cluster.message_times("node2", "work.service", STARTING)) == count
         assert cluster.systemctl("node3", "start", "idle.service") == 0
         cluster.wait(lambda: not cluster.show("idle.service")["placed_on"], "it was skipped")
         assert cluster.show("never.service")["desired"] == "stopped"
@@ -138,18 +140,18 @@ def test_what_requires_a_command_starts_when_that_is_done_or_skipped(cluster: Cl
         for count in (1, 2):
             assert cluster.systemctl("node1", "start", "shop.service") == 0
             assert cluster.active("shop.service") == ["node1"]
-            assert len(cluster.moments("node2", "tables.service", STARTING)) == count
+            assert len(cluster.message_times("node2", "tables.service", STARTING)) == count
             done = cluster.last("node2", "tables.service", STARTED)
             assert done <= cluster.last("node1", "shop.service", STARTED)
             cluster.ok("node1", "systemctl", "stop", "shop.service")
         cluster.ok("node1", "systemctl", "start", "shop.service")
         assert cluster.systemctl("node1", "restart", "shop.service") == 0
-        assert len(cluster.moments("node2", "tables.service", STARTING)) == 4
+        assert len(cluster.message_times("node2", "tables.service", STARTING)) == 4
         done = cluster.last("node2", "tables.service", STARTED)
         assert done <= cluster.last("node1", "shop.service", STARTED)
         assert cluster.systemctl("node3", "start", "guest.service") == 0
         assert cluster.active("guest.service") == ["node1"]
-        assert cluster.moments("node2", "idle.service", STARTING) == []
+        assert cluster.message_times("node2", "idle.service", STARTING) == []
 
 
 def test_a_start_that_is_skipped_is_no_failure_though_the_last_run_was(cluster: Cluster) -> None:
@@ -179,11 +181,11 @@ def test_an_automatic_restart_waits_for_what_it_comes_after(cluster: Cluster) ->
     with cluster.units(units):
         cluster.ok("node3", "systemctl", "start", "head.service")
         before = cluster.invocation("node1", "head.service")
-        starts = len(cluster.moments("node2", "part.service", STARTED))
+        starts = len(cluster.message_times("node2", "part.service", STARTED))
         cluster.ok("node1", "systemctl", "kill", "--signal=KILL", "head.service")
         cluster.wait(lambda: cluster.invocation("node1", "head.service") not in ("", before)
                      and cluster.active("head.service") == ["node1"], "it is back")  # fmt: skip
-        assert len(cluster.moments("node2", "part.service", STARTED)) == starts + 1
+        assert len(cluster.message_times("node2", "part.service", STARTED)) == starts + 1
         begun = cluster.last("node1", "head.service", STARTED)
         assert cluster.last("node2", "part.service", STARTED) < begun
 

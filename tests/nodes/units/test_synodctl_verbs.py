@@ -61,7 +61,9 @@ def test_a_provider_that_is_stopped_in_its_start_has_not_done_its_work(cluster: 
     user = f"[X-Synod]\nNodes=node2\nRequires=unready.service\nAfter=unready.service\n{SERVICE}"
     with cluster.units({"unready.service": provider, "hasty.service": user}):
         start = cluster.begin("node2", "systemctl", "start", "hasty.service")
-        cluster.wait(lambda: cluster.moments("node1", "unready.service", STARTING), "the provider starts")
+        cluster.wait(
+            lambda: cluster.message_times("node1", "unready.service", STARTING), "the provider starts"
+        )
         cluster.ok("node1", "systemctl", "stop", "unready.service")
         assert (cluster.finish(start)[0], cluster.active("hasty.service")) == (1, [])
 

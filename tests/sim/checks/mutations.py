@@ -208,7 +208,7 @@ def counts_leases_from_the_answer(patch: Patch) -> None:
 
 
 def arms_no_watchdog(patch: Patch) -> None:
-    patch.setattr(WatchdogControl, "_reconcile_watchdog", lambda self, is_holding: None)
+    patch.setattr(WatchdogControl, "_reconcile_watchdog", lambda self, may_run_any: None)
     patch.setattr(WatchdogControl, "_covers_lease", True)
 
 

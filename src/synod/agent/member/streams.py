@@ -15,7 +15,7 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.codec import decode_message, encode_message
 from synod.engine.protocol.effects import Connect
 from synod.engine.protocol.events import Event, PeerConnected, PeerLost, Received
-from synod.engine.protocol.messages import Direct, Relay
+from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.messages import Message
 from synod.net.join import JoinService
 from synod.net.keys import TlsIdentity
@@ -60,7 +60,7 @@ class Streams:
         self._is_replaying = is_replaying
         self._members = {member.name: member for member in members}
         self._refusals = 0
-        self._encoded: tuple[Message | Direct | Relay | None, bytes] = None, b""
+        self._encoded: tuple[Message | PeerMessage | Relay | None, bytes] = None, b""
         self.watch: Watch | None = None
         self._pool = StreamPool(
             identity, self, self._is_allowed, serve_join=join.serve if join is not None else None
@@ -80,7 +80,7 @@ class Streams:
         """Close every stream."""
         await self._pool.stop()
 
-    def send(self, peer: NodeName, message: Message | Direct | Relay) -> None:
+    def send(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
         """Send, or drop when there is no stream."""
         if message != self._encoded[0]:  # mostly all peers are told the same, one after the other
             self._encoded = message, encode_message(message)

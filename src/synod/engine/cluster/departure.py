@@ -125,20 +125,20 @@ class Departure:
         hand_over: Callable[[], None],
         is_voter: Callable[[], bool],
         is_needed: Callable[[], bool],
-        is_holding: Callable[[], bool],
+        may_run_any: Callable[[], bool],
         may_watchdog_fire: Callable[[], bool],
     ) -> None:
         """Take the queries that other components answer.
 
         ``hand_over`` transfers the leadership, if this node has it. ``is_needed``: this node is one of two
-        voters, and the other has no majority without it. ``is_holding``: an exclusive unit may run here.
+        voters, and the other has no majority without it. ``may_run_any``: an exclusive unit may run here.
         """
         self._view = view
         self._proposals = proposals
         self._hand_over = hand_over
         self._is_voter = is_voter
         self._is_needed = is_needed
-        self._is_holding = is_holding
+        self._may_run_any = may_run_any
         self._may_watchdog_fire = may_watchdog_fire
         self._state = DepartureState.STAYING
         self._shutdown_clients: Final[Clients] = {}
@@ -293,7 +293,7 @@ class Departure:
             seen = view.observed(unit)
             if spec.is_exclusive and not seen.is_down and seen.active != "deactivating" and not seen.job:
                 view.jobs.stop(unit)
-        if not self._is_holding() and not self._may_watchdog_fire():
+        if not self._may_run_any() and not self._may_watchdog_fire():
             self._finish_leave(DepartureInput.UNITS_STOPPED)
 
     def _left_settled(self, change: Change | None) -> None:

@@ -45,7 +45,7 @@ class JobTracker:
         """The subset of ``_starts`` that no administrator requested."""
         self._stops: dict[int, UnitName] = {}
         """Stop jobs of annotated units."""
-        self._owners: dict[int, OnDone] = {}
+        self._callbacks: dict[int, OnDone] = {}
         self._stop_marks: dict[UnitName, Usec] = dict.fromkeys(stops, Usec(0))
         """When each mark was written, oldest first."""
         self._last_refresh = 0
@@ -56,19 +56,19 @@ class JobTracker:
     # Jobs
 
     def run(
-        self, verb: str, unit: UnitName, on_done: OnDone | None = None, *, is_ordered: bool = False
+        self, verb: str, unit: UnitName, on_done: OnDone | None = None, *, is_user_requested: bool = False
     ) -> int:
         """Ask PID 1 for a job of the type ``verb``, and return this node's number for it.
 
-        ``is_ordered`` marks a job that an administrator requested (synodctl restart).
+        ``is_user_requested`` marks a job that an administrator requested (synodctl restart).
         """
         job = self._last_job = self._last_job + 1
         if verb != "stop":
             self._starts[job] = unit
-        if verb != "stop" and not is_ordered:
+        if verb != "stop" and not is_user_requested:
             self._automatic[job] = unit
         if on_done is not None:
-            self._owners[job] = on_done
+            self._callbacks[job] = on_done
         self._outbox.put(RunJob(job=job, verb=verb, unit=unit))
         return job
 
@@ -89,8 +89,8 @@ class JobTracker:
         self._automatic.pop(job, None)
         unit = self._stops.pop(job, None)
         if unit is not None:
-            self.unmark_if_stopped(self._observed(unit))
-        on_done = self._owners.pop(job, None)
+            self.unmark_if_stop_ended(self._observed(unit))
+        on_done = self._callbacks.pop(job, None)
         if on_done is not None:
             on_done(done)
 
@@ -107,7 +107,7 @@ class JobTracker:
         return unit in self._starts.values()
 
     def is_started_automatically(self, unit: UnitName) -> bool:
-        """Whether the unit has such a job that no administrator requested; that job pulls nothing in."""
+        """Whether the unit has such a job that no administrator requested. Its awaits propose no start."""
         return unit in self._automatic.values()
 
     def is_being_stopped(self, unit: UnitName) -> bool:
@@ -125,7 +125,7 @@ class JobTracker:
         """When the oldest stop mark was written: 0 if by an earlier agent, None if there is no mark."""
         return next(iter(self._stop_marks.values()), None)
 
-    def unmark_if_stopped(self, unit: LocalUnit) -> bool:
+    def unmark_if_stop_ended(self, unit: LocalUnit) -> bool:
         """Remove the unit's stop mark if its last stop job has ended; return whether a mark was removed."""
         name = unit.unit
         is_over = not unit.is_unclear and unit.job != "stop"

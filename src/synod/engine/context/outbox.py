@@ -14,9 +14,9 @@ from synod.engine.protocol.effects import Effect, Report, Send
 from synod.engine.protocol.messages import (
     Barrier,
     BarrierDone,
-    Direct,
-    Passable,
+    PeerMessage,
     Relay,
+    Relayable,
     RemoteJob,
     RemoteJobDone,
 )
@@ -56,14 +56,15 @@ class Outbox:
     def replicate(self, peer: NodeName, message: AppendEntries, *, is_notice: bool) -> None:
         """Send log entries to a peer; ``is_notice`` marks a message that only announces a commit.
 
-        A later message to the same peer replaces such a notice, because it carries the commit index too.
+        A later call for the same peer replaces such a notice, at its position among the effects, because
+        the later message carries the commit index too.
         """
         place = self._notices.pop(peer, len(self._effects))
         self._effects[place : place + 1] = [Send(peer=peer, message=message)]
         if is_notice:
             self._notices[peer] = place
 
-    def send(self, peer: NodeName, message: Direct) -> None:
+    def send(self, peer: NodeName, message: PeerMessage) -> None:
         """Send a message to a peer.
 
         If the peer is not connected, every connected peer is asked to relay barriers, remote jobs and their
@@ -77,7 +78,7 @@ class Outbox:
         for relay in sorted(self._connected):
             self.send_via(relay, peer, message)
 
-    def send_via(self, relay: NodeName, peer: NodeName, message: Passable) -> None:
+    def send_via(self, relay: NodeName, peer: NodeName, message: Relayable) -> None:
         """Send a message over a route from ``NodeView.routes``; the route is direct if relay == peer."""
         sent = message if relay == peer else Relay(source=self._me, target=peer, message=message)
         self.put(Send(peer=relay, message=sent))

@@ -20,7 +20,7 @@ from synod.model.commands import NodeState, RequestedRole
 from synod.model.rows import Grant, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
-from synod.model.transaction import holder
+from synod.model.transaction import stopping_cause
 from synod.model.unit_state import LocalUnit, hold_of
 
 NO_UNIT: Final = UnitName("")
@@ -42,7 +42,7 @@ class NodeView:
         has_log: bool = True,
         stops: tuple[UnitName, ...] = (),
     ) -> None:
-        """``stops`` are the stop marks that an earlier agent of this boot left behind."""
+        """``agent`` grows with every start of the agent; ``stops`` are an earlier agent's stop marks."""
         self.me: Final = me
         self.boot = boot
         """This node's incarnation. A node that was fenced returns as a new incarnation."""
@@ -73,7 +73,7 @@ class NodeView:
         # The setters and share methods below describe these fields and name their owners.
         self.is_registered = self.is_announcing_watchdog = False
         self.lease_state = LeaseState.NONE
-        self.is_protected = True
+        self.may_announce_watchdog = True
         self.is_self_fencing = self.is_shutting_down = self.is_leaving = False
         self.connected: Mapping[NodeName, None] = {}
         self.detours: Mapping[NodeName, Mapping[NodeName, None]] = {}
@@ -135,12 +135,12 @@ class NodeView:
         """Record whether the lease lets exclusive units start, or requires them to stop."""
         self.lease_state = state
 
-    def set_protected(self, *, is_protected: bool) -> None:
+    def set_may_announce_watchdog(self, *, is_safe: bool) -> None:
         """Record whether the watchdog covers the lease, or no exclusive unit runs here.
 
         Only then may this node announce a watchdog in the log.
         """
-        self.is_protected = is_protected
+        self.may_announce_watchdog = is_safe
 
     # Owned by fencing/stop_failure.py
 
@@ -227,7 +227,7 @@ class NodeView:
         )
 
     @property
-    def may_open(self) -> bool:
+    def may_open_gates(self) -> bool:
         """Whether the lease lets the gates of exclusive units open."""
         return self.lease_state is LeaseState.VALID
 
@@ -303,7 +303,7 @@ class NodeView:
 
     def stopped_with(self, unit: UnitName) -> UnitName | None:
         """Return a unit whose stop keeps this unit down, unless the local instance was started since."""
-        return holder(self.state.rows, unit, self._overridden.get(unit, ()))
+        return stopping_cause(self.state.rows, unit, self._overridden.get(unit, ()))
 
     def must_stop_for_lease(self, unit: UnitName) -> bool:
         """Whether the expiring lease stops the unit: others may take it over, or its annotation says so."""
@@ -323,7 +323,7 @@ class NodeView:
         return unit in self.open_gates or self.jobs.is_stale(unit) or self.jobs.is_being_started(unit)
 
     def is_without_hold(self, unit: UnitName) -> bool:
-        """Whether the unit came up after its gate had closed, so that its hold still waits for the gate."""
+        """Whether the unit is up and its hold is down. That lasts if the gate closed during the start."""
         return self.observed(unit).is_up and self.observed(hold_of(unit)).is_down
 
     @property

@@ -122,7 +122,7 @@ class RemoteJobs:
                 self._propagated[order.unit] = None
             verb = "reload" if order.verb == RELOAD_WITH else order.verb
             on_done = partial(self._job_done, peer, order.order)
-            self._view.jobs.run(verb, order.unit, on_done, is_ordered=verb == "restart")
+            self._view.jobs.run(verb, order.unit, on_done, is_user_requested=verb == "restart")
             self._running.add((peer, order.order))
 
     def _job_done(self, peer: NodeName, order: int, done: JobDone) -> None:

@@ -86,7 +86,7 @@ class WatchdogJob(Enum):
     """A stop job is unfinished."""
 
 
-class JobInput(Enum):
+class WatchdogJobInput(Enum):
     """An action or a result that changes the WatchdogJob."""
 
     ARM = auto()
@@ -96,14 +96,20 @@ class JobInput(Enum):
     LEASE_RENEWED = auto()
 
 
-JOB_TRANSITIONS: Final = Transitions({
-    WatchdogJob.IDLE: {JobInput.ARM: WatchdogJob.ARMING, JobInput.DISARM: WatchdogJob.DISARMING},
-    WatchdogJob.ARMING: {JobInput.JOB_DONE: WatchdogJob.IDLE, JobInput.START_FAILED: WatchdogJob.ARM_FAILED},
-    WatchdogJob.ARM_FAILED: {
-        JobInput.LEASE_RENEWED: WatchdogJob.IDLE,
-        JobInput.DISARM: WatchdogJob.DISARMING,  # the service became active after all
+WATCHDOG_JOB_TRANSITIONS: Final = Transitions({
+    WatchdogJob.IDLE: {
+        WatchdogJobInput.ARM: WatchdogJob.ARMING,
+        WatchdogJobInput.DISARM: WatchdogJob.DISARMING,
     },
-    WatchdogJob.DISARMING: {JobInput.JOB_DONE: WatchdogJob.IDLE},
+    WatchdogJob.ARMING: {
+        WatchdogJobInput.JOB_DONE: WatchdogJob.IDLE,
+        WatchdogJobInput.START_FAILED: WatchdogJob.ARM_FAILED,
+    },
+    WatchdogJob.ARM_FAILED: {
+        WatchdogJobInput.LEASE_RENEWED: WatchdogJob.IDLE,
+        WatchdogJobInput.DISARM: WatchdogJob.DISARMING,  # the service became active after all
+    },
+    WatchdogJob.DISARMING: {WatchdogJobInput.JOB_DONE: WatchdogJob.IDLE},
 })  # fmt: skip
 
 
@@ -114,15 +120,15 @@ class ExclusiveUnits(Protocol):
         """Yield the units whose gates may have to open at any moment, and which so need the watchdog."""
 
     @property
-    def is_holding(self) -> bool:
+    def may_run_any(self) -> bool:
         """Whether an exclusive unit may be running here."""
 
     def close_all(self) -> bool:
-        """Close every gate; return whether any gate was open recently."""
+        """Close every gate; return whether a start may have passed a gate without being observed yet."""
 
 
 class WatchdogControl:
-    """Owns the watchdog service, the lease file in /run, ``view.lease_state`` and ``view.is_protected``."""
+    """Owns the watchdog service, the lease file in /run, and the view's fields for lease and watchdog."""
 
     def __init__(self, view: NodeView, lease: Lease, units: ExclusiveUnits) -> None:
         self._view = view
@@ -141,17 +147,17 @@ class WatchdogControl:
         """
 
     def reconcile(self) -> None:
-        """Update the watchdog, the lease file and the lease state. Called in every round of a step."""
+        """Update the watchdog, the lease file and the lease state. Called when a step has no other work."""
         view = self._view
         if not view.is_member:
             return
         self._lease.begin()
-        is_fresh, is_holding = self._lease.is_fresh, self._units.is_holding
+        is_fresh, may_run_any = self._lease.is_fresh, self._units.may_run_any
         if self._has_lease_file and not is_fresh:
             self._report_lease_lost()
         # Until the units are read, an exclusive unit may be running without this agent knowing of it.
         if view.are_units_read or not self._needs_lease:
-            self._reconcile_watchdog(is_holding=is_holding)
+            self._reconcile_watchdog(may_run_any=may_run_any)
         # The file is a start condition of every exclusive unit, so its removal also blocks Restart=.
         if is_fresh != self._has_lease_file:
             self._has_lease_file = is_fresh
@@ -160,12 +166,13 @@ class WatchdogControl:
         if view.is_self_fencing and self._is_announced and self._covers_lease:
             self._lease.abandon()  # invariant 3
         self.may_fire = self._job is WatchdogJob.ARMING or view.observed(WATCHDOG).active == "active"
-        view.set_protected(is_protected=view.are_units_read and (self._covers_lease or not is_holding))
+        is_safe = view.are_units_read and (self._covers_lease or not may_run_any)
+        view.set_may_announce_watchdog(is_safe=is_safe)
 
     def renewed(self) -> None:
         """Ping the watchdog. Call this after each renewal of the lease."""
         if self._job is WatchdogJob.ARM_FAILED:
-            self._job = JOB_TRANSITIONS.next(self._job, JobInput.LEASE_RENEWED)
+            self._job = WATCHDOG_JOB_TRANSITIONS.next(self._job, WatchdogJobInput.LEASE_RENEWED)
         if self._is_running:
             self._view.outbox.put(PingWatchdog(until=self._lease.watchdog_deadline))
         self._check_coverage()
@@ -242,29 +249,29 @@ class WatchdogControl:
 
     # The watchdog service (invariant 2)
 
-    def _reconcile_watchdog(self, *, is_holding: bool) -> None:
+    def _reconcile_watchdog(self, *, may_run_any: bool) -> None:
         view, is_fresh = self._view, self._lease.is_fresh
-        has_purpose = is_holding or view.is_self_fencing or (is_fresh and any(self._units.granted()))
+        has_purpose = may_run_any or view.is_self_fencing or (is_fresh and any(self._units.granted()))
         is_needed = has_purpose and self._needs_lease and self._needs_watchdog
         is_running = self._is_running
         if is_needed and not is_running and is_fresh and self._job is WatchdogJob.IDLE:
-            self._request_job("start", JobInput.ARM)
+            self._request_job("start", WatchdogJobInput.ARM)
         elif is_running and not is_needed and view.is_registered and self._job is not WatchdogJob.ARMING:
             # Until the agent is registered it replays the log. It may not have seen the announcement yet,
             # nor the grant of a unit that runs here and has lost its annotation.
-            self._request_job("stop", JobInput.DISARM)
+            self._request_job("stop", WatchdogJobInput.DISARM)
         self._observe_service()
 
-    def _request_job(self, verb: str, cause: JobInput) -> None:
+    def _request_job(self, verb: str, cause: WatchdogJobInput) -> None:
         # While PID 1 does not answer, wait: the service is observed again as soon as it does.
         if not self._view.observed(WATCHDOG).is_unclear:
-            self._job = JOB_TRANSITIONS.next(self._job, cause)
+            self._job = WATCHDOG_JOB_TRANSITIONS.next(self._job, cause)
             self._view.jobs.run(verb, WATCHDOG, self._job_done)
 
     def _job_done(self, _: JobDone) -> None:
         has_failed = self._job is WatchdogJob.ARMING and not self._is_running
-        cause = JobInput.START_FAILED if has_failed else JobInput.JOB_DONE
-        self._job = JOB_TRANSITIONS.next(self._job, cause)
+        cause = WatchdogJobInput.START_FAILED if has_failed else WatchdogJobInput.JOB_DONE
+        self._job = WATCHDOG_JOB_TRANSITIONS.next(self._job, cause)
 
     def _observe_service(self) -> None:
         if self._state is not WatchdogState.DISARMED:

@@ -38,7 +38,7 @@ from synod.model.rows import barred
 from synod.model.spec import UnitSpec
 from synod.model.state import Change
 from synod.model.tickets import lack
-from synod.model.transaction import Transaction, holder, pulled_in
+from synod.model.transaction import Transaction, pulled_in, stopping_cause
 
 HEARTBEAT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """A peer that is still connected after this time has sent a message in the meantime."""
@@ -315,7 +315,7 @@ class DesiredStateProposer:
             )
             if (
                 needs_entry
-                or holder(rows, name) is not None
+                or stopping_cause(rows, name) is not None
                 or self._proposals.proposed_state(name) is Desired.STOPPED
             ):
                 return True
@@ -369,7 +369,7 @@ class BootRequests:
     """Units whose start the boot requested before this node knew their desired state."""
 
     def __init__(self, view: NodeView, proposals: Proposals, remaining: Iterable[UnitName]) -> None:
-        """``left`` lists the units that the boot requested from the previous agent."""
+        """``remaining`` lists the units that the boot requested from the previous agent."""
         self._view = view
         self._proposals = proposals
         self._units = dict.fromkeys(remaining)

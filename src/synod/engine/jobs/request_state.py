@@ -195,12 +195,12 @@ class PendingRequest:
         """Stop skipping this request."""
         self.is_parked = False
 
-    def time_ended(self, now: Usec, *, have_ended: bool) -> int:
+    def track_ended_usec(self, now: Usec, *, have_ended: bool) -> int:
         """Record whether all missing instances have ended; return for how many microseconds, else 0."""
         self._ended_at = (self._ended_at or now) if have_ended else NEVER
         return now - self._ended_at if have_ended else 0
 
-    def time_stalled(self, now: Usec, *, is_stalled: bool) -> int:
+    def track_stalled_usec(self, now: Usec, *, is_stalled: bool) -> int:
         """Record whether a provider has ended on all nodes; return for how many microseconds, else 0."""
         self._stalled_at = (self._stalled_at or now) if is_stalled else NEVER
         return now - self._stalled_at if is_stalled else 0
@@ -213,7 +213,7 @@ class PendingGate(PendingRequest):
     has_joined: bool = False
     """Whether an earlier start had passed the gate already. This job ends when that start ends."""
     has_other_cause: bool = False
-    """Whether the job ends, or has ended, without a user's stop. The next agent could not find out."""
+    """Whether the job ends, or has ended, without a user's stop. A new agent could not determine this."""
 
     def advance_job(self, cause: JobInput) -> None:
         """Change the job's state. Raises AssertionError if the table has no such transition."""

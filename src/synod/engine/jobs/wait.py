@@ -147,14 +147,14 @@ class StartWait:
             and self._start_check.blocker(request.unit) is None
             and not self._start_check.has_conflict(request.unit)
         )
-        return request.time_ended(now, have_ended=have_ended) >= FAILURE_USEC
+        return request.track_ended_usec(now, have_ended=have_ended) >= FAILURE_USEC
 
     def is_stalled(self, request: PendingRequest, result: CheckResult) -> bool:
         """Whether a provider has been down on all nodes for FAILURE_USEC without having become ready."""
         # The request's own unit is about to start, unless the request is an await.
         is_own = result.stalled == request.unit and not isinstance(request, PendingAwait)
         is_stalled = bool(result.stalled) and not is_own
-        return request.time_stalled(self._view.now, is_stalled=is_stalled) >= FAILURE_USEC
+        return request.track_stalled_usec(self._view.now, is_stalled=is_stalled) >= FAILURE_USEC
 
     def _end(self, command: PendingCommand, row: Row, missing: list[NodeName]) -> None:
         """Reply with the state of the instances that are not up."""

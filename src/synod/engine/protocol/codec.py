@@ -12,11 +12,11 @@ from synod.engine.protocol.messages import (
     Announce,
     Barrier,
     BarrierDone,
-    Direct,
     FenceDone,
     FenceOrder,
     LeaseReply,
     LeaseRequest,
+    PeerMessage,
     PrefetchHint,
     Reachability,
     Ready,
@@ -48,7 +48,7 @@ _CODEC: Final = Codec(
 )
 
 
-_Message = Message | Direct | Relay
+_Message = Message | PeerMessage | Relay
 
 
 def encode_message(message: _Message) -> bytes:

@@ -11,7 +11,7 @@ from synod.base.exits import ExitStatus
 from synod.base.ids import Epoch, Index, NodeName, Term, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import Usec
-from synod.engine.protocol.messages import Direct, Relay
+from synod.engine.protocol.messages import PeerMessage, Relay
 from synod.log.protocol.effects import Ask, Persist
 from synod.log.protocol.messages import Message
 from synod.model.saved_state import SavedState
@@ -22,7 +22,7 @@ class Send:
     """Send a message to a peer, or drop it when there is no stream."""
 
     peer: NodeName
-    message: Message | Direct | Relay
+    message: Message | PeerMessage | Relay
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,7 +6,7 @@ from typing import Final
 
 from synod.base.ids import Index, NodeName, UnitName
 from synod.base.usec import Usec
-from synod.engine.protocol.messages import Direct, LeaseRequest, Relay
+from synod.engine.protocol.messages import LeaseRequest, PeerMessage, Relay
 from synod.engine.protocol.requests import Request
 from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
@@ -29,7 +29,7 @@ class Received:
     """A message from an authenticated peer."""
 
     peer: NodeName
-    message: Message | Direct | Relay
+    message: Message | PeerMessage | Relay
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

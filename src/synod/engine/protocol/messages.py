@@ -136,11 +136,11 @@ class FenceDone:
     text: str
 
 
-Passable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone
+Relayable = Announce | Ready | Barrier | BarrierDone | RemoteJob | RemoteJobDone
 """The messages that may be relayed through another node."""
 Safety = LeaseRequest | LeaseReply | Reachability | FenceOrder | FenceDone
 """The messages that a takeover depends on."""
-Direct = Passable | Safety | PrefetchHint
+PeerMessage = Relayable | Safety | PrefetchHint
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,4 +149,4 @@ class Relay:
 
     source: NodeName
     target: NodeName
-    message: Passable
+    message: Relayable

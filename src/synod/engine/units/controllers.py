@@ -51,7 +51,11 @@ class Controllers:
                 barriers.note_stopped_by(unit, record.stopped_by)
 
     def of(self, unit: UnitName) -> Controller:
-        """Return a unit's controller. A unit is exclusive if the adopted or the local annotation says so."""
+        """Return the controller that decides whether a unit may start here.
+
+        While the adopted and the local annotation differ, a start needs a grant if either says so.
+        reconcile() goes by the adopted annotation alone, because only that one has grants.
+        """
         return self.exclusive if self._view.is_exclusive(unit) else self.per_node
 
     def reconcile(self, unit: UnitName) -> None:

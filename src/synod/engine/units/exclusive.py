@@ -22,7 +22,7 @@ from synod.engine.dependencies.start_check import StartCheck
 from synod.engine.dependencies.stop_barrier import StopBarriers
 from synod.engine.protocol.effects import Prepare
 from synod.engine.protocol.events import JobDone
-from synod.engine.units.exclusive_state import ExclusiveRun, RunState, inherited
+from synod.engine.units.exclusive_state import ExclusiveRun, RunState, restore_runs
 from synod.engine.units.gates import Gates, StartLocks
 from synod.engine.units.per_node import PerNodeController
 from synod.engine.units.rogue import RogueInstances
@@ -58,7 +58,7 @@ class ExclusiveController:
         self._rogues = rogues
         self._start_locks = start_locks
         self._saved = saved
-        self._runs = inherited(view.me, tried, saved.runs)
+        self._runs = restore_runs(view.me, tried, saved.runs)
         self._replaced: Container[UnitName] = ()
         self._deferred: Final[list[Container[UnitName]]] = []
 
@@ -393,7 +393,7 @@ class ExclusiveController:
         return (unit for unit, run in self._runs.items() if run.state is not RunState.RELEASING)
 
     @property
-    def is_holding(self) -> bool:
+    def may_run_any(self) -> bool:
         """Whether an exclusive unit may be running here, whoever started it.
 
         A unit counts as exclusive by the local annotation, by the adopted annotation, or by its grant.

@@ -62,7 +62,7 @@ class RunInput(Enum):
     RELEASE = auto()
     """The controller proposed the release of the grant."""
     UNKNOWN_OUTCOME = auto()
-    """The release may not be committed. This input and the next two restore the previous state."""
+    """It is unknown whether the release was committed. This and the next two restore the previous state."""
     UNKNOWN_OUTCOME_AFTER_START = auto()
     UNKNOWN_OUTCOME_AFTER_EXIT = auto()
 
@@ -150,7 +150,7 @@ class Attempt:
     """Why the agent's last job failed; empty if it did not."""
     was_up: bool = False
     """The unit was up in this attempt or in an earlier attempt under the same grant."""
-    was_moving: bool = False
+    was_in_transition: bool = False
     """The unit was activating or deactivating under this grant, so a failed state is not an older one."""
 
     def has_failed(self, seen: LocalUnit) -> bool:
@@ -160,7 +160,8 @@ class Attempt:
 
     def is_unclean(self, reason: StopReason, seen: LocalUnit) -> bool:
         """Whether a stop has left the unit failed."""
-        return reason is StopReason.STOPPED and seen.active == "failed" and (self.was_up or self.was_moving)
+        has_run = self.was_up or self.was_in_transition
+        return reason is StopReason.STOPPED and seen.active == "failed" and has_run
 
     def note_unsure(self, *, is_unsure: bool) -> None:
         """Record whether the loss of the next or the last job would go unnoticed."""
@@ -190,13 +191,13 @@ class Attempt:
         self.was_gate_late = False
 
     def note_progress(self, seen: LocalUnit, *, is_started: bool) -> None:
-        """Update ``has_begun`` and ``was_moving``. ``is_started`` is false after a reset."""
-        is_moving = seen.active in MOVING_STATES
-        self.was_moving = self.was_moving or is_moving
+        """Update ``has_begun`` and ``was_in_transition``. ``is_started`` is false after a reset."""
+        is_in_transition = seen.active in MOVING_STATES
+        self.was_in_transition = self.was_in_transition or is_in_transition
         if seen.is_up:
             self.has_begun = is_started and self.was_gate_closed
         else:
-            self.has_begun = is_started and not self.was_gate_closed and (self.has_begun or is_moving)
+            self.has_begun = is_started and not self.was_gate_closed and (self.has_begun or is_in_transition)
 
     def note_result(self, done: JobDone, seen: LocalUnit) -> None:
         """Record the result of the agent's start or stop job."""
@@ -343,7 +344,7 @@ def _started_earlier(epoch: Epoch, attempt: Attempt, exit_report: Release | None
     return run
 
 
-def inherited(
+def restore_runs(
     node: NodeName, gates: Mapping[UnitName, Epoch], saved: Mapping[UnitName, SavedRun]
 ) -> dict[UnitName, ExclusiveRun]:
     """Rebuild the runs of an earlier agent of this boot from its open gates and its saved state."""

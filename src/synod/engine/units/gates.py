@@ -34,7 +34,9 @@ class Gates:
     def set(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
         """Open a gate if ``is_open`` and that is safe, else close it. An unchanged gate is not written."""
         if is_open and grant.epoch != EPOCH_NONE:
-            is_open = self._view.may_open and (unit in self._open or self._view.is_spec_committed(unit))
+            is_open = self._view.may_open_gates and (
+                unit in self._open or self._view.is_spec_committed(unit)
+            )
             is_open = is_open and self._proposals.proposed_state(unit) is not Desired.STOPPED
         if not is_open:
             self.close(unit)

@@ -99,7 +99,7 @@ class Reporter:
             # A node with a fence device needs no watchdog, and its units keep running without a quorum.
             # Announce the watchdog only while it is armed or no unit needs it; withdraw it at any time.
             has_watchdog = not view.is_fenceable
-            if row.has_watchdog != has_watchdog and (view.is_protected or not has_watchdog):
+            if row.has_watchdog != has_watchdog and (view.may_announce_watchdog or not has_watchdog):
                 self._register(has_watchdog=has_watchdog)
             self._report_specs()
             self._report_devices()

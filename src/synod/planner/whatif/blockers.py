@@ -18,7 +18,7 @@ from synod.model.rows import NodeRow, Row
 from synod.model.spec import UnitSpec
 from synod.model.state import ClusterState
 from synod.model.tickets import Ticket
-from synod.model.transaction import holder
+from synod.model.transaction import stopping_cause
 from synod.planner.units.constraints import awaited, is_at, makes_room
 from synod.planner.units.placer import Placer
 from synod.planner.whatif import suggestions
@@ -54,7 +54,7 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
 
 def is_asked_for(state: ClusterState, row: Row) -> bool:
     """Whether a unit is to run, and not down with another one."""
-    if row.spec is None or holder(state.rows, row.unit) is not None:
+    if row.spec is None or stopping_cause(state.rows, row.unit) is not None:
         return False
     return row.is_wanted or (not row.spec.is_exclusive and row.desired is None)
 

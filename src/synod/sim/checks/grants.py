@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Invariants of grants and of desired states.
 
-Exclusive units (architecture, I1 and I2; safety sections 2 and 3): the simulator knows which processes are
+Exclusive units (I1 and I2; docs/safety.md, sections 2 and 3): the simulator knows which processes are
 alive, also on nodes that are partitioned or not yet reset, and the log says which nodes may run them. The
 two are compared whenever either changes.
 
@@ -189,7 +189,9 @@ class GrantChecker(Checker):
             agent = machine.agent
             # An annotation may have limited a unit there while the node's command was in flight: its agent
             # knows that, and arms the watchdog with the next lease.
-            is_known = agent is not None and not agent.is_frozen and not agent.node.view.is_protected
+            is_known = (
+                agent is not None and not agent.is_frozen and not agent.node.view.may_announce_watchdog
+            )
             if machine.boot == command.boot and self._needs_watchdog(machine) and not is_known:
                 self._check_watchdog(machine, "it is promised")
 

@@ -11,7 +11,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC
 from synod.engine.protocol.effects import Effect
-from synod.model.transaction import holder
+from synod.model.transaction import stopping_cause
 from synod.model.unit_state import DOWN_JOBS, hold_of, subject_of
 from synod.sim.checks.base import NEWS_USEC, STILL_USEC, Checker, Machines, is_active
 from synod.sim.core.clock import Clock
@@ -122,7 +122,9 @@ class SequenceChecker(Checker):
         if self._is_up(unit) or is_done or any(name == unit for _, name in self._failed):
             return False
         view = machine.agent.node.view if machine.agent is not None else None
-        if view is not None and (any(view.row(unit).lacks.values()) or holder(view.state.rows, unit)):
+        if view is not None and (
+            any(view.row(unit).lacks.values()) or stopping_cause(view.state.rows, unit)
+        ):
             return False  # it is stopped for want of its ticket, or with another unit
         return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
 

@@ -3,6 +3,10 @@
 
 Two trees with equal digests for many seeds behave alike; tools/soak/traces.py compares them. A value enters
 the digest as its position in a union of types and its field values in order, never by a name.
+
+The worlds record local events and effects, and only the time and type of received messages. They leave out
+the contents of messages, log writes and saved state, and fields with ``repr=False``. Equal digests therefore
+say nothing about a wire or file format; the golden files cover those.
 """
 
 import dataclasses
@@ -17,7 +21,7 @@ _PLAIN: Final = (str, int, bool)
 
 
 class Trace:
-    """A running SHA-256 over everything that happens in one simulated world."""
+    """A running SHA-256 over the records of one simulated world."""
 
     def __init__(self, *unions: UnionType) -> None:
         """Number the members of ``unions``, such as all events and all effects, in the given order."""
