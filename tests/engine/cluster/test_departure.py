@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A forced leave that overtakes an ordinary leave: the transitions that no scenario reaches."""
+"""Leaves that time out or overlap: the transitions that no scenario reaches."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.effects import Left, Reply
 from synod.log.protocol.entries import ReqId
-from synod.model.commands import NodeState
+from synod.model.commands import NodeState, SetNode, decode_command
 from synod.model.rows import NodeRow
 from synod.model.state import Change
 
@@ -22,13 +22,15 @@ ORDINARY, FORCED = 1, 2
 class LeavingNode:
     """A voter that has proposed ``left``. A unit that does not stop holds up a forced leave."""
 
-    def __init__(self) -> None:
+    def __init__(self, other: NodeState = NodeState.ONLINE) -> None:
+        """With ``other`` not online there is no successor, so ``left`` is not proposed yet."""
         self.view = NodeView(me=A, boot="1", agent=1, is_booting=False)
         self.view.set_units_read()
-        for name, state in ((A, NodeState.LEAVING), (B, NodeState.ONLINE)):
+        for name, state in ((A, NodeState.LEAVING), (B, other)):
             self.view.state.nodes[name] = NodeRow(name=name, address="", port=0, fingerprint="", state=state)
         self.requests: list[ReqId] = []
-        self.proposals = Proposals(A, "1", lambda request, _: self.requests.append(request))
+        self.proposed: list[NodeState] = []
+        self.proposals = Proposals(A, "1", self._propose)
         self.is_voter = self.may_run_any = True
         self.departure = Departure(
             self.view,
@@ -41,6 +43,12 @@ class LeavingNode:
         )
         self.departure.leave(ORDINARY)
         self.departure.reconcile()
+
+    def _propose(self, request: ReqId, payload: bytes) -> None:
+        command = decode_command(payload)
+        assert isinstance(command, SetNode)
+        self.requests.append(request)
+        self.proposed.append(command.state)
 
     def commit(self) -> None:
         self.proposals.settle(self.requests[-1], Change())
@@ -101,3 +109,26 @@ def test_a_result_after_a_forced_leave_has_ended_changes_nothing(*, is_committed
         node.commit()
     assert node.step(LEAVE_USEC) == ({}, False)
     assert node.view.is_leaving
+
+
+def test_a_timeout_after_left_was_proposed_is_an_unknown_outcome() -> None:
+    node = LeavingNode(other=NodeState.LOST)
+    node.view.state.nodes[B].state = NodeState.ONLINE
+    node.step()
+    assert NodeState.LEFT in node.proposed
+    assert node.step(LEAVE_USEC) == ({ORDINARY: ExitStatus.OUTCOME_UNKNOWN}, False)
+
+
+@pytest.mark.parametrize("is_forced", [True, False])
+@pytest.mark.parametrize("is_shutting_down", [True, False])
+def test_a_leave_that_times_out_is_undone_except_in_a_shutdown(
+    *, is_forced: bool, is_shutting_down: bool
+) -> None:
+    node = LeavingNode(other=NodeState.LOST)
+    if is_forced:
+        node.force()
+    if is_shutting_down:
+        node.departure.shutdown_begun()
+    node.step(2 * LEAVE_USEC)
+    assert not node.view.is_leaving
+    assert (NodeState.ONLINE in node.proposed) is not is_shutting_down

@@ -34,6 +34,7 @@ QUORUM_USEC: Final = Usec(2 * USEC_PER_SEC)
 LEAVE_USEC: Final = Usec(300 * USEC_PER_SEC)
 """Timeout of ``synodctl leave``, which has to wait for this node's units to stop."""
 FOR_EVER: Final = Usec(365 * 86400 * USEC_PER_SEC)
+OUTCOME_UNKNOWN_TEXT: Final = "the change was not committed in time; this node may or may not have left"
 
 Clients = dict[int, Usec]
 """Clients that wait for a reply, each with the time at which its wait ends."""
@@ -178,12 +179,12 @@ class Departure:
         self._reply_overdue(self._final_clients, success, text)
         text = "the change was not committed and units still run: the watchdog will reset this node"
         self._reply_overdue(self._agent_stop_clients, success, text if self._may_watchdog_fire() else "")
-        self._reply_overdue(self._leave_clients, ExitStatus.TIMEOUT, self._explain_delay())
-        if not self._leave_clients and self._is_forced:
-            self._apply(DepartureInput.TIMED_OUT)
-        elif not self._leave_clients and self._state is DepartureState.LEAVING:
-            self._apply(DepartureInput.TIMED_OUT)
-            self._propose_online()
+        if self._state is DepartureState.LEAVE_PROPOSED:
+            self._reply_overdue(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT)
+        else:
+            self._reply_overdue(self._leave_clients, ExitStatus.TIMEOUT, self._explain_delay())
+        if not self._leave_clients and (self._is_forced or self._state is DepartureState.LEAVING):
+            self._time_out_leave()
 
     # Shutdown and agent stop
 
@@ -303,8 +304,15 @@ class Departure:
         self._apply(DepartureInput.OUTCOME_UNKNOWN)
         self._propose_online()
         if not self._is_forced:  # a forced leave keeps its clients, because their deadline is its timeout
-            text = "the cluster's log did not accept it; the node may or may not have left"
-            self._reply_all(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, text)
+            self._reply_all(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT)
+
+    def _time_out_leave(self) -> None:
+        row = self._view.state.nodes.get(self._view.me)
+        # A forced leave proposes nothing, but it may have overtaken a leave that has.
+        may_be_listed = not self._is_forced or (row is not None and row.state is NodeState.LEAVING)
+        self._apply(DepartureInput.TIMED_OUT)
+        if may_be_listed and self._state is DepartureState.STAYING:
+            self._propose_online()
 
     def _finish_leave(self, cause: DepartureInput) -> None:
         self._apply(cause)
@@ -312,9 +320,10 @@ class Departure:
         self._view.outbox.put(Left())
 
     def _propose_online(self) -> None:
-        """Undo the ``leaving`` entry of a leave that has failed."""
+        """Undo the ``leaving`` entry of a leave that has failed, unless a shutdown needs that entry."""
         self._view.outbox.enqueue(self._view.specs)
-        self._propose(NodeState.ONLINE, FOR_EVER)
+        if not self._view.is_shutting_down:
+            self._propose(NodeState.ONLINE, FOR_EVER)
 
     def _is_last(self) -> bool:
         """Whether all other nodes have left, so that the cluster ends with this node."""
