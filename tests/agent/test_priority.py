@@ -24,10 +24,10 @@ def test_only_the_leader_of_a_session_ranks_it(
 
 START = """
 import gc, os, sys, types
-from synod.agent import __main__, autogroup
+from synod.agent import __main__, priority
 def tell(text, encoding):
     print(text, "asyncio" in sys.modules, gc.isenabled())
-autogroup.AUTOGROUP, os.getpriority = types.SimpleNamespace(write_text=tell), lambda *_: -15
+priority.AUTOGROUP, os.getpriority = types.SimpleNamespace(write_text=tell), lambda *_: -15
 sys.argv = ["synodd", "--version"]
 __main__.start()
 """

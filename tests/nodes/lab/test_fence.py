@@ -36,8 +36,8 @@ with socket.create_connection((sys.argv[1], 7000), timeout=10) as stream:
 # What the agent of a node will do: read the files, fence, say what came of it.
 FENCE = """import asyncio, sys
 from synod.config.fence import load_fence
-from synod.host.fence.registry import FenceRegister
-result = asyncio.run(FenceRegister(load_fence()).fence(sys.argv[1]))
+from synod.host.fence.registry import FenceRegistry
+result = asyncio.run(FenceRegistry(load_fence()).fence(sys.argv[1]))
 print(type(result).__name__, result.reason)
 """
 
