@@ -39,9 +39,10 @@ SHARDS := no-nodes trixie bookworm own-labs
 check-fast: setup ## linters, types, contracts, unit tests and a few seeds; no scenarios, no real nodes
 	@$(TIER) fast
 
+# The scenarios follow the smoke tests: with two busy processes beside the nodes, leases expire.
 # Where containers cannot boot, no package is built and one pytest reports all the tests that it leaves out.
 check: setup ## what CI runs: all tests without nodes with thinned sweeps, and smoke tests on real nodes (15 minutes)
-	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned smoke; \
+	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned-rest smoke thinned-scenarios; \
 	else $(TIER) thinned,smoke; fi
 
 check-full: containers setup deb ## the whole suite, which is the next four shards (an hour)

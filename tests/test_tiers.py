@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.paths import ROOT, TESTS
-from tests.tiers import CANNOT_BOOT, PROBE, SCENARIOS, SHARDS
+from tests.tiers import CANNOT_BOOT, HALVES, PROBE, SCENARIOS, SHARDS
 
 pytestmark = pytest.mark.slow
 
@@ -124,6 +124,12 @@ def test_thinning_keeps_every_function_and_every_combination_of_other_parameters
     cases = project.collect("--tier", "thinned")
     assert functions(cases) == {"table": 4, "seeds": 3, "slow": 1, "mount": 1, "race": 4, "long": 1}
     assert len({case.rpartition("-")[0] for case in cases if case.startswith("race")}) == 4
+
+
+def test_the_halves_together_are_exactly_the_thinned_tier(project: Project) -> None:
+    scenarios, rest = (project.collect("--tier", half, SYNOD_COMMIT="abc") for half in HALVES)
+    assert set(functions(scenarios)) == {"race", "long"}
+    assert sorted(scenarios + rest) == project.collect("--tier", "thinned", SYNOD_COMMIT="abc")
 
 
 def test_the_fast_tier_has_no_scenario_no_slow_test_and_one_value_of_a_sweep(project: Project) -> None:

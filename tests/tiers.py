@@ -32,6 +32,8 @@ class Tier(StrEnum):
 
     FAST = "fast"
     THINNED = "thinned"
+    THINNED_SCENARIOS = "thinned-scenarios"
+    THINNED_REST = "thinned-rest"
     SMOKE = "smoke"
     NO_NODES = "no-nodes"
     TRIXIE = "trixie"
@@ -40,6 +42,8 @@ class Tier(StrEnum):
 
 
 RELEASES: Final = (Tier.TRIXIE, Tier.BOOKWORM)
+HALVES: Final = (Tier.THINNED_SCENARIOS, Tier.THINNED_REST)
+"""Together they are the tier THINNED; ``make check`` runs one on each processor."""
 SHARDS: Final = (Tier.NO_NODES, *RELEASES, Tier.OWN_LABS)
 
 _COMMIT: Final = pytest.StashKey[str]()
@@ -64,6 +68,9 @@ def select(tier: Tier, items: Sequence[pytest.Item], commit: str) -> list[pytest
         return [item for item in items if shard(item) is tier]
     if tier is Tier.SMOKE:
         return [item for item in items if _is_smoke(item)]
+    if tier in HALVES:
+        thinned = select(Tier.THINNED, items, commit)
+        return [item for item in thinned if _is_scenario(item) == (tier is Tier.THINNED_SCENARIOS)]
     tests = [item for item in items if shard(item) is Tier.NO_NODES]
     if tier is Tier.FAST:
         tests = [item for item in tests if not _is_scenario(item) and not _is_slow(item)]
@@ -178,7 +185,7 @@ def pytest_configure(config: pytest.Config) -> None:
         "sweep(keep=1): `make check` runs only so many values of the numeric parameters",
     ):
         config.addinivalue_line("markers", marker)
-    if {Tier.FAST, Tier.THINNED} & set(_tiers(config)):
+    if {Tier.FAST, Tier.THINNED, *HALVES} & set(_tiers(config)):
         config.stash[_COMMIT] = _commit(config.rootpath)
 
 
