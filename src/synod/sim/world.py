@@ -210,7 +210,8 @@ class World:
     def _answer(self, call: Call, status: int, text: str) -> None:
         if not call.is_done:
             call.status, call.answer, call.ended = status, text, self.clock.now
-            self._trace.add(self.clock.now, call.node, call.begun, status, text)
+            # int(): the copy that mypyc compiles turns an ExitStatus into an int here, and must agree.
+            self._trace.add(self.clock.now, call.node, call.begun, int(status), text)
             self._say("{} $ {}: {} {}", call.node, call.text, status, text)
 
     # Questions
