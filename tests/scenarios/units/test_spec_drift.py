@@ -8,7 +8,7 @@ import pytest
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
 from synod.engine.protocol.events import DevicesLoaded, SpecsLoaded
-from synod.engine.protocol.requests import Adopt, Drain, StartUnits, StopUnits
+from synod.engine.protocol.requests import Adopt, ConfirmOff, Drain, StartUnits, StopUnits
 from synod.model.commands import NodeState
 from synod.sim.machine.unit_files import GRANT
 from synod.sim.world import World
@@ -441,3 +441,20 @@ def test_a_holder_that_goes_down_keeps_its_limit_until_its_copy_is_gone() -> Non
     world.run_until(lambda: where(world, "db") not in ("", "c"), "db runs elsewhere")
     assert not world["c"].is_on or not world["c"].services.show(u("db")).is_populated
     becomes(world, lambda: where(world, "db") == "ab", "the new annotation counts")
+
+
+def test_no_instance_is_granted_while_a_lost_node_may_run_one_without_a_grant() -> None:
+    """The holder refuses a grant during a conflict, so each grant was released and made again."""
+    per_node = spec("db", instances=None)
+    world = cluster(per_node)
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=True)).status == 0
+    assert systemctl(world, "a", "stop", "db").status == 0
+    world["c"].power_cut()
+    world.run(10 * SEC)
+    annotate(world, replace(per_node, instances=3), "ab")
+    world.run(5 * SEC)
+    assert where(world, "db") == "b"
+    assert not said(world["a"], MessageId.UNIT_STOPPED, "db")
+    assert synodctl(world, "a", ConfirmOff(node=C)).status == 0
+    assert synodctl(world, "a", StartUnits(unit=u("db"), is_waiting=False)).status == 0
+    becomes(world, lambda: where(world, "db") == "ab", "the conflict is over, and a gets its grant")
