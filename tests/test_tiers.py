@@ -126,6 +126,17 @@ def test_thinning_keeps_every_function_and_every_combination_of_other_parameters
     assert len({case.rpartition("-")[0] for case in cases if case.startswith("race")}) == 4
 
 
+def test_a_sweep_over_all_parameters_keeps_so_many_cases(project: Project) -> None:
+    project.write("test_matrix.py", """import pytest
+@pytest.mark.sweep(keep=2, over_all=True)
+@pytest.mark.parametrize("key", ["Requires", "BindsTo", "Wants"])
+@pytest.mark.parametrize("kind", ["oneshot", "target"])
+def test_cell(key, kind): pass
+""")
+    assert functions(project.collect("--tier", "thinned"))["cell"] == 2
+    assert functions(project.collect("--tier", "no-nodes"))["cell"] == 6
+
+
 def test_the_halves_together_are_exactly_the_thinned_tier(project: Project) -> None:
     scenarios, rest = (project.collect("--tier", half, SYNOD_COMMIT="abc") for half in HALVES)
     assert set(functions(scenarios)) == {"race", "long"}

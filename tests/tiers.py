@@ -108,7 +108,7 @@ def _is_scenario(item: pytest.Item) -> bool:
 
 
 def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
-    """Group the cases of a test function that differ only in swept numbers; any other case is alone."""
+    """Group the cases of a test function that differ only in swept parameters; any other case is alone."""
     functions = defaultdict(list)
     for item in items:
         functions[item.nodeid.partition("[")[0]].append(item)
@@ -122,7 +122,10 @@ def _sweeps(items: Sequence[pytest.Item]) -> Iterator[list[pytest.Item]]:
 
 
 def _swept_parameters(cases: Sequence[pytest.Item]) -> set[str]:
-    is_marked = bool(cases[0].get_closest_marker("sweep"))
+    marker = cases[0].get_closest_marker("sweep")
+    if marker and marker.kwargs.get("over_all"):
+        return set(_parameters(cases[0]))
+    is_marked = bool(marker)
     if not is_marked and not _is_scenario(cases[0]):
         return set()
     columns = {name: [_parameters(case).get(name) for case in cases] for name in _parameters(cases[0])}
@@ -182,7 +185,7 @@ def pytest_configure(config: pytest.Config) -> None:
         "root: needs root, with the right to create namespaces and to mount, but boots no node",
         "slow: `make check-fast` leaves it out",
         "smoke(release='trixie'): `make check` runs this test on real nodes, on one release only",
-        "sweep(keep=1): `make check` runs only so many values of the numeric parameters",
+        "sweep(keep=1, over_all=False): `make check` keeps so many values of the numeric or all parameters",
     ):
         config.addinivalue_line("markers", marker)
     if {Tier.FAST, Tier.THINNED, *HALVES} & set(_tiers(config)):

@@ -1,8 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The checker must catch every known mutation of the log; otherwise the fuzz runs have become too weak."""
 
-from functools import cache
-
 import pytest
 
 from synod.sim.core.violation import ViolationError
@@ -40,7 +38,6 @@ def hunt(seeds: range) -> str:
     return f"nothing: no script and no fuzz run of {len(seeds)} broke a property"
 
 
-@cache
 def finding(name: str) -> str:
     """Return the name of the property that a mutation is seen to break."""
     with pytest.MonkeyPatch.context() as patch:
@@ -48,13 +45,11 @@ def finding(name: str) -> str:
         return hunt(SEEDS[FIRST_SEED.get(name, 0) :]).partition(":")[0]
 
 
+@pytest.mark.sweep(keep=15, over_all=True)
 @pytest.mark.parametrize("name", sorted(MUTATIONS))
 def test_the_checker_catches_the_mutation(name: str) -> None:
     assert finding(name) in MUTATIONS[name][1]
 
 
-def test_all_are_caught(capsys: pytest.CaptureFixture[str]) -> None:
-    caught = [name for name, (_, properties) in MUTATIONS.items() if finding(name) in properties]
-    with capsys.disabled():
-        print(f"\nmutations of the log: {len(caught)} of {len(MUTATIONS)} caught")
-    assert len(caught) == len(MUTATIONS) >= 7 + 15
+def test_no_table_of_mutations_is_missing() -> None:
+    assert len(MUTATIONS) >= 57
