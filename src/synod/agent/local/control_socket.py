@@ -118,8 +118,8 @@ def _passed_socket(path: Path) -> socket.socket | None:
             return passed
         passed.close()
     raise ConfigError(
-        f"the socket unit must pass exactly one socket, with ListenStream={path} and SocketMode=0600; "
-        "see synodd(8)"
+        f"the socket unit must pass exactly one socket, with ListenStream={path} and SocketMode=0600, "
+        "owned by root; see synodd(8)"
     )
 
 
