@@ -41,7 +41,7 @@ check-fast: setup ## linters, types, contracts, unit tests and a few seeds; no s
 
 # The scenarios follow the smoke tests: with two busy processes beside the nodes, leases expire.
 # Where containers cannot boot, no package is built and one pytest reports all the tests that it leaves out.
-check: setup ## what CI runs: all tests without nodes with thinned sweeps, and smoke tests on real nodes (15 minutes)
+check: setup ## what CI runs: all tests without nodes with thinned sweeps, and smoke tests on real nodes (20 minutes)
 	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned-rest smoke thinned-scenarios; \
 	else $(TIER) thinned,smoke; fi
 

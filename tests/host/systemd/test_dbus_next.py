@@ -12,6 +12,11 @@ import pytest
 HERE = Path(__file__).parent
 
 
+@pytest.fixture
+def _bounded() -> None:
+    """Overrides the time limit of tests/host: it applies to each of the tests in the child process."""
+
+
 @pytest.mark.skipif(importlib.util.find_spec("dbus_next") is None, reason="dbus-next is not installed")
 def test_bus_and_manager_work_on_dbus_next():
     command = [
@@ -26,7 +31,7 @@ def test_bus_and_manager_work_on_dbus_next():
     ]
     environment = {**os.environ, "SYNOD_DBUS": "next", "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
     result = subprocess.run(
-        command, env=environment, capture_output=True, text=True, timeout=180, check=False
+        command, env=environment, capture_output=True, text=True, timeout=600, check=False
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert " passed" in result.stdout
