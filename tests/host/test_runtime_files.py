@@ -293,6 +293,6 @@ def test_saved_states_are_read_by_the_next_agent_until_the_node_leaves(files, pa
         ("kind=exclusive-run\nrelease=940ea161aa64622e73657276696365a174\n", SavedExclusiveRun()),
     ],
 )
-def test_damaged_saved_state_has_no_facts(files, paths, text, record):
+def test_damaged_saved_state_is_ignored_or_read_as_defaults(files, paths, text, record):
     (paths.saved_states / "web.service").write_text(text)
     assert files.saved_states() == ({"web.service": record} if record else {})

@@ -107,15 +107,16 @@ _KINDS: Final[dict[str, type[SavedState]]] = {
 _KIND_NAMES: Final = {kind: name for name, kind in _KINDS.items()}
 
 
-def facts(record: SavedState) -> dict[str, object]:
+def non_default_fields(record: SavedState) -> dict[str, object]:
     """Return the fields that differ from their defaults, by name."""
     values = ((field, getattr(record, field.name)) for field in fields(record))
     return {field.name: value for field, value in values if value != field.default}
 
 
 def format_saved_state(record: SavedState) -> str:
-    """Return the contents of a file: a line ``kind=``, then a line ``FIELD=VALUE`` for each of facts()."""
-    lines = [f"{name}={_format(value)}\n" for name, value in facts(record).items()]
+    """Return the contents of a file: a line ``kind=``, then ``FIELD=VALUE`` for each non-default field."""
+    values = non_default_fields(record)
+    lines = [f"{name}={_format(value)}\n" for name, value in values.items()]
     return f"kind={_KIND_NAMES[type(record)]}\n{''.join(lines)}"
 
 

@@ -308,10 +308,10 @@ class Departure:
 
     def _time_out_leave(self) -> None:
         row = self._view.state.nodes.get(self._view.me)
-        # A forced leave proposes nothing, but it may have overtaken a leave that has.
-        may_be_listed = not self._is_forced or (row is not None and row.state is NodeState.LEAVING)
+        # A forced leave proposes nothing, but an ordinary leave before it may have committed ``leaving``.
+        needs_undo = not self._is_forced or (row is not None and row.state is NodeState.LEAVING)
         self._apply(DepartureInput.TIMED_OUT)
-        if may_be_listed and self._state is DepartureState.STAYING:
+        if needs_undo and self._state is DepartureState.STAYING:
             self._propose_online()
 
     def _finish_leave(self, cause: DepartureInput) -> None:

@@ -15,7 +15,7 @@ from synod.model.saved_state import (
     SavedPerNodeRun,
     SavedRun,
     SavedState,
-    facts,
+    non_default_fields,
 )
 from synod.model.unit_state import bound_of, gate_of, hold_of, pending_of, subject_of
 
@@ -78,9 +78,12 @@ class SavedStates:
         return record if isinstance(record, SavedPendingTarget) else NO_PENDING_TARGET
 
     def save(self, unit: UnitName, record: SavedState) -> None:
-        """Replace the record of this kind. The file is written only if its facts change."""
+        """Replace the record of this kind. The file is written only if a field's value changes."""
         name, known = self._slot(unit, record)
-        if record != known and (type(record) is type(known) or facts(record) != facts(known)):
+        if record == known:
+            return
+        # When Instances= changes, a record of the other kind may hold the same values.
+        if type(record) is type(known) or non_default_fields(record) != non_default_fields(known):
             self._records[name] = record
             self._view.outbox.put(WriteSavedState(unit=name, saved_state=record))
 

@@ -300,7 +300,7 @@ class _Draft:
     def _place(self, row: Row, claimed: int) -> None:
         """Place what may run and does not: copies that were found count as running."""
         if row.found and adoption.conflict(row, self._state.nodes, self._state.specs):
-            return  # the holder would release the grant unused, and the next plan would repeat it
+            return  # during a conflict a node releases any new grant, and the next plan would grant it again
         most = adoption.limit(row, self._state.nodes, self._state.specs) or 0
         if row.kept is not None:
             most = min(most, row.kept + claimed)
