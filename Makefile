@@ -45,7 +45,7 @@ check: setup ## what CI runs: all tests without nodes with thinned sweeps, and s
 	@if tools/can-boot 2>/dev/null; then packaging/build-deb $(BUILD) && $(RUN_TIERS) thinned-rest smoke thinned-scenarios; \
 	else $(TIER) thinned,smoke; fi
 
-check-full: containers setup deb ## the whole suite, which is the next four shards (an hour)
+check-full: containers setup deb ## the whole suite, which is the next four shards (70 minutes)
 	@$(RUN_TIERS) $(SHARDS)
 
 check-no-nodes: containers setup ## shard: every test that boots no node, with all sweep values and seeds
