@@ -1,4 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
+import zlib
+
 import msgpack
 import pytest
 from hypothesis import given
@@ -46,6 +48,9 @@ def test_a_header_with_any_bit_flipped_is_refused(data: st.DataObject) -> None:
 def test_a_newer_format_is_named() -> None:
     header = bytearray(encode_header(MINE))
     header[9] = 3
+    with pytest.raises(FormatError, match="header is damaged"):
+        decode_header(bytes(header))
+    header[-4:] = zlib.crc32(header[:-4]).to_bytes(4)
     with pytest.raises(FormatError, match="format 3, this program reads formats up to 2"):
         decode_header(bytes(header))
 

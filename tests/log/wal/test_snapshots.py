@@ -1,11 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
 
 from synod.base.errors import LostError, StorageError
 from synod.base.ids import Index, NodeName, Term
@@ -178,19 +176,20 @@ def saved(tmp_path: Path) -> Path:
     return path
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
-@given(data=st.data())
-def test_a_damaged_snapshot_is_refused_in_one_line(saved: Path, data: st.DataObject) -> None:
+def damaged(whole: bytes) -> Iterator[bytes]:
+    """Yield the file cut off at each byte, and with one bit flipped in each byte."""
+    for at, byte in enumerate(whole):
+        yield whole[:at]
+        yield whole[:at] + bytes([byte ^ 1 << at % 8]) + whole[at + 1:]
+
+
+def test_a_damaged_snapshot_is_refused_in_one_line(saved: Path) -> None:
     path = snapshots.snapshot_of(saved)
     whole = path.read_bytes()
-    if data.draw(st.booleans()):
-        broken = bytearray(whole)
-        broken[data.draw(st.integers(0, len(whole) - 1))] ^= 1 << data.draw(st.integers(0, 7))
-    else:
-        broken = bytearray(whole[:data.draw(st.integers(0, len(whole) - 1))])
-    path.write_bytes(broken)
-    with pytest.raises(LostError, match=r"^'[^\n]*log.snapshot' can not be used: [^\n]*join again$"):
-        Wal.open(saved, MINE)
+    for broken in damaged(whole):
+        path.write_bytes(broken)
+        with pytest.raises(LostError, match=r"^'[^\n]*log.snapshot' can not be used: [^\n]*join again$"):
+            Wal.open(saved, MINE)
     path.write_bytes(whole)
     assert recover(saved).snapshot == snapshot(3)
 

@@ -110,11 +110,13 @@ def decode_head(magic: bytes, newest: int, data: bytes,
     if len(data) < _HEADER.size or not data.startswith(magic):
         raise FormatError(f"it is not {what}")
     _, version, length = _HEADER.unpack_from(data)
-    if not 1 <= version <= newest:
-        raise UnknownFormatError(f"it has format {version}, this program reads formats up to {newest}")
     end = _HEADER.size + length
     if len(data) < end + _CRC.size or _CRC.unpack_from(data, end)[0] != zlib.crc32(data[:end]):
         raise FormatError("its header is damaged")
+    # The CRC comes first, so that a damaged format number is not mistaken for a newer format. Every future
+    # format must therefore keep the positions of the header's length and CRC.
+    if not 1 <= version <= newest:
+        raise UnknownFormatError(f"it has format {version}, this program reads formats up to {newest}")
     match _unpack(data[_HEADER.size:end]):
         case (str(cluster), str(node), *facts) if is_node_name(node):
             return version, Identity(cluster=cluster, node=NodeName(node)), tuple(facts), end + _CRC.size
