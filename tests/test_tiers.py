@@ -38,6 +38,12 @@ def test_race(msec, key, status): pass
 @pytest.mark.parametrize("msec", [1, 2])
 def test_long(msec): pass
 """
+PROPERTY = """
+from hypothesis import given, settings, strategies
+@settings(max_examples=20)
+@given(strategies.integers())
+def test_property(number): print("example", number)
+"""
 NODES = """
 pytestmark = pytest.mark.system
 @pytest.fixture(scope="session", params=["bookworm", "trixie"])
@@ -114,6 +120,18 @@ def test_check_full_runs_every_shard_and_each_shard_has_a_target() -> None:
     assert last_command("check-full")[-len(SHARDS):] == list(SHARDS)
     for shard in SHARDS:
         assert last_command(f"check-{shard}")[-2:] == ["--tier", shard]
+
+
+def test_check_repeats_its_property_examples_and_a_shard_draws_new_ones(project: Project) -> None:
+    project.write("test_property.py", PROPERTY)
+
+    def examples(tier: str) -> list[str]:
+        result = project.run(*PYTEST, "-s", "--tier", tier, "test_property.py")
+        assert result.returncode == 0, result.stdout
+        return re.findall(r"example (\S+)", result.stdout)
+
+    assert examples("thinned") == examples("thinned")
+    assert examples("no-nodes") != examples("no-nodes")
 
 
 def test_the_scenario_folder_has_tests() -> None:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
+from hypothesis import settings
 
 SCENARIOS: Final = "tests/scenarios"
 """The folder of the scenario tests, relative to pytest's root directory."""
@@ -190,6 +191,9 @@ def pytest_configure(config: pytest.Config) -> None:
         config.addinivalue_line("markers", marker)
     if {Tier.FAST, Tier.THINNED, *HALVES} & set(_tiers(config)):
         config.stash[_COMMIT] = _commit(config.rootpath)
+        # A commit that passed must pass again. The shards of `make check-full` draw new examples each time.
+        settings.register_profile("repeatable", settings(), derandomize=True)
+        settings.load_profile("repeatable")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
