@@ -336,7 +336,7 @@ def test_power_loss_of_the_dependent_bounds_the_stop_of_its_provider(running: Cl
         took = time.monotonic() - begun
         assert HOLD_LIMIT_SEC - 0.5 < took < HOLD_LIMIT_SEC + 5
         assert running.active("db.service") == []
-        text = "'db.service' is stopped before what depends on it on other nodes was down."
+        text = "Stopping 'db.service' although its dependents may still run: the stop barrier timed out."
         assert text in running.journal("node1", "-u", "db.service")
         running.wait(
             lambda: text in [alarm["text"] for alarm in running.status("node3")["alarms"]],

@@ -74,10 +74,8 @@ def test_a_copy_past_the_gate_is_stopped_or_only_told(seat: Cluster) -> None:
         try:
             seat.run("node2", "systemctl", "daemon-reload")
             seat.run("node2", "systemctl", "start", "--job-mode=ignore-dependencies", "seat.service")
-            seat.wait(
-                lambda: "'seat.service' runs on node2 without a grant, and node1 holds it" in alarms(seat),
-                "the rogue copy is told",
-            )
+            alarm = "'seat.service' runs on node2 without a grant; it is granted to node1"
+            seat.wait(lambda: alarm in alarms(seat), "the rogue instance is reported")
             seat.wait(lambda: seat.active("seat.service") == ["node1"], "it is stopped", timeout=SAFE_SEC)
         finally:
             seat.ok("node2", "rm", "-f", "/run/systemd/system/seat.service.d/zzzzz.conf")

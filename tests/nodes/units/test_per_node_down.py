@@ -67,7 +67,7 @@ def test_a_per_node_command_is_not_waited_for_when_it_has_ended(cluster: Cluster
         done = cluster.last("node2", "each.service", STARTED)
         assert done < cluster.last("node1", "other.service", STARTED)
         waited = cluster.run("node3", "synodctl", "start", "--wait", "each.service", timeout=20)
-        assert (waited.returncode, "has ended on node2" in waited.stdout + waited.stderr) == (0, True)
+        assert (waited.returncode, "has completed on node2" in waited.stdout + waited.stderr) == (0, True)
 
 
 @pytest.mark.smoke

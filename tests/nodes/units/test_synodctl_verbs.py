@@ -254,7 +254,7 @@ def test_the_stop_of_a_last_instance_keeps_down_what_is_part_of_it(cluster: Clus
         time.sleep(1)  # nothing shows when the log has heard that it is up
         cluster.ok("node1", "systemctl", "stop", "base.service")
         why = ("node3", "synodctl", "why", "user.service")
-        cluster.wait(lambda: "went down with base.service" in cluster.run(*why).stdout, "it is held")
+        cluster.wait(lambda: "was stopped with base.service" in cluster.run(*why).stdout, "it is held")
         assert cluster.active("user.service") == []
         cluster.ok("node3", "systemctl", "start", "base.service")
         cluster.wait(lambda: cluster.active("user.service") == ["node2"], "it is back")

@@ -114,7 +114,7 @@ def test_confirm_off_is_a_proof_where_there_is_no_other() -> None:
     for name in "ac":
         (row,) = status.list_units(node_of(world, name))
         reason = str(row["reason"])  # type: ignore[index, call-overload]
-        assert reason.startswith("db.service is held by b, which is lost")
+        assert reason.startswith("db.service is granted to b, which is lost")
         assert "'b' cannot be fenced: " in reason
         assert reason.endswith("synodctl confirm-off b --yes")
     assert synodctl(world, "c", ConfirmOff(node=B)).status == 0

@@ -153,7 +153,7 @@ def test_a_unit_stopped_with_a_per_node_unit_returns_with_it() -> None:
     world["b"].kill_agent()
     world.run(10 * SEC)
     assert where(world, "web") == "", "a new agent started it without its provider"
-    assert "went down with db.service" in world["b"].agent.node.start_check.evaluate(u("web")).text
+    assert "was stopped with db.service" in world["b"].agent.node.start_check.evaluate(u("web")).text
     assert systemctl(world, "a", "start", "db").status == 0
     becomes(world, lambda: places(world) == ("a", "b"), "it comes back with the other one")
 

@@ -113,7 +113,7 @@ def test_a_stop_shows_which_dependent_it_waits_for() -> None:
     lines = list[str]()
     world.say = lines.append
     assert synodctl(world, "a", STOP).status == 0
-    assert any("web.service, which needs db.service, is not down yet" in line for line in lines)
+    assert any("web.service, which needs db.service, has not stopped yet" in line for line in lines)
 
 
 def test_the_loss_of_an_instance_that_was_started_since_is_no_stop() -> None:

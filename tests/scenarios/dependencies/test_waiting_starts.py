@@ -326,7 +326,7 @@ def test_nobody_waits_for_a_dependent_of_a_unit_stopped_on_all_its_nodes() -> No
     assert reason.endswith(": db.service is down; start it with: systemctl start db.service")
     synodctl(world, "a", Drain(node=NodeName("c"), is_drained=True))
     reason = node_of(world, "a").start_check.evaluate(u("web")).text
-    assert reason.endswith(": db.service may run on none of the nodes that are here")
+    assert reason.endswith(": db.service may not run on any available node")
 
 
 def test_nobody_waits_for_a_unit_that_stays_down_with_another_one() -> None:

@@ -56,7 +56,7 @@ def test_a_conflict_with_a_unit_that_a_lost_node_may_still_run(cure: str) -> Non
     if cure != "a device":
         world.run(3 * SEC)
         text = node_of(world, "a").start_check.evaluate(u("web")).text
-        assert text.endswith("may still run on c; if that has no power: synodctl confirm-off c --yes")
+        assert text.endswith("may still run on c; if c is powered off, run: synodctl confirm-off c --yes")
         assert synodctl(world, "a", ConfirmOff(node=NodeName("c"))).status == 0
     assert world.wait(start).status == 0
     assert where(world, "web") == "b"

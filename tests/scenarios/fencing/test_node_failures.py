@@ -386,7 +386,7 @@ def test_a_start_gives_up_after_its_timeout_and_says_what_it_waited_for() -> Non
     assert call.status == 1
     assert call.ended - call.begun < 4 * SEC
     (text,) = gate_text(world["c"], "web")
-    assert text.startswith("gave up waiting: web.service waits for db.service")
+    assert text.startswith("timed out: web.service waits for db.service")
 
 
 def test_a_watchdog_announcement_does_not_outlive_its_agent() -> None:

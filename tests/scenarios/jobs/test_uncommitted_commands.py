@@ -93,7 +93,7 @@ def test_a_start_right_after_that_stop_is_made(up: tuple[str, ...], stop_usec: i
 def test_a_gate_without_a_start_does_not_stay_for_long() -> None:
     world = pair()
     run_commands(world, ("start", 50 * MSEC), ("stop", 500 * MSEC))
-    assert gate_text(world["c"], "web") == ["its start was called off"]
+    assert gate_text(world["c"], "web") == ["the start was canceled"]
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -14,9 +14,10 @@ def start(world: World) -> Call:
 
 
 @pytest.mark.parametrize(("node", "behaviour", "answer"), [
-    ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; the journal there says why")),
-    ("b", {"is_skipped": True}, (ExitStatus.SUCCESS, "db.service was skipped for a condition on b")),
-    (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service ran, and has ended on a, b")),
+    ("b", {"failures": 9}, (ExitStatus.FAILURE, "db.service has failed on b; see the journal there")),
+    ("b", {"is_skipped": True},
+     (ExitStatus.SUCCESS, "db.service was skipped because of an unmet condition on b")),
+    (None, {"is_brief": True}, (ExitStatus.SUCCESS, "db.service has completed on a, b")),
 ])  # fmt: skip
 def test_an_instance_that_does_not_come_up_is_reported(
     node: str | None, behaviour: dict[str, int], answer: tuple[int, str]
@@ -36,7 +37,7 @@ def test_an_end_that_no_agent_saw_is_unknown() -> None:
     call = world.synodctl("c", StartUnits(unit=u("db"), is_waiting=True))
     world.run(SEC * 99 // 100)
     world["b"].kill_agent()
-    unknown = "db.service is inactive on b; the journal there says whether it ran"
+    unknown = "db.service is inactive on b; check in the journal there whether it ran"
     assert (world.wait(call).status, call.answer) == (ExitStatus.OUTCOME_UNKNOWN, unknown)
 
 

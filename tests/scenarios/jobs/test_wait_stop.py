@@ -41,7 +41,7 @@ def test_the_state_of_an_instance_on_a_lost_node_is_unknown() -> None:
         assert (call.status, where(world, "db")) == (ExitStatus.OUTCOME_UNKNOWN, "")
         assert call.answer == (
             "db.service may still run on b, which cannot be reached; "
-            "if b has no power: synodctl confirm-off b --yes"
+            "if b is powered off, run: synodctl confirm-off b --yes"
         )
         world.run(20 * SEC)
     assert synodctl(world, "a", ConfirmOff(node=NodeName("b"))).status == 0
@@ -70,12 +70,12 @@ def test_the_wait_ends_when_a_start_supersedes_the_stop(instances: int | None) -
     world.run(SEC)
     synodctl(world, "c", StartUnits(unit=u("db"), is_waiting=False))
     world.run(SEC)
-    assert (stop.status, stop.answer) == (1, "the stop of db.service was cancelled: it was started again")
+    assert (stop.status, stop.answer) == (1, "the stop of db.service was canceled: it was started again")
 
 
 @pytest.mark.parametrize(("instances", "answer"), [
     (1, (0, "")),
-    (None, (1, "the stop of db.service was cancelled: web.service upholds it")),
+    (None, (1, "the stop of db.service was canceled: web.service upholds it")),
 ])  # fmt: skip
 def test_the_wait_for_the_stop_of_an_upheld_unit(instances: int | None, answer: tuple[int, str]) -> None:
     world = cluster(on("db", "a", instances=instances), on("web", "b", upholds="db"))

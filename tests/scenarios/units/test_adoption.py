@@ -159,7 +159,10 @@ def test_a_forged_grant_is_alarmed_and_its_copy_stopped() -> None:
     forge(world, other, "db")
     becomes(world, lambda: where(world, "db") == home, "the rogue copy is stopped")
     (alarm,) = alarms(world, "db")
-    assert alarm == f"'db.service' runs on {other} without a grant, and {home} holds it: it is stopped."
+    assert alarm == (
+        f"'db.service' runs on {other} without a grant; it is granted to {home}. "
+        "Stopping the rogue instance."
+    )
     assert said(world[other], MessageId.ROGUE_COPY, "db") == [alarm]
     assert row(world, "db").desired is Desired.STARTED
 
@@ -169,7 +172,7 @@ def test_a_rogue_copy_that_nobody_else_holds() -> None:
     forge(world, "b", "db")
     becomes(world, lambda: where(world, "db") == "", "the rogue copy is stopped")
     assert alarms(world, "db") == [
-        "'db.service' runs on b without a grant, and nobody holds it: it is stopped."
+        "'db.service' runs on b without a grant; no node has a grant for it. Stopping the rogue instance."
     ]
 
 

@@ -72,6 +72,6 @@ def why_not_down(view: NodeView, conflicting: UnitName) -> str:
         if not row.has_ended_on(name) and nodes[name].state in (NodeState.LOST, NodeState.FENCED)
     ]
     if not lost:
-        return "which is not down yet"
+        return "which has not stopped yet"
     hint = f"synodctl confirm-off {lost[0]} --yes"
-    return f"which may still run on {lost[0]}; if that has no power: {hint}"
+    return f"which may still run on {lost[0]}; if {lost[0]} is powered off, run: {hint}"

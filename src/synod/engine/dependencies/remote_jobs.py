@@ -116,7 +116,7 @@ class RemoteJobs:
             return
         is_unread = not self._view.are_units_read and self._view.me in self._view.row(order.unit).reports
         if order.unit not in self._view.specs and not is_unread:
-            self._answer(peer, order.order, "no such annotated unit")
+            self._answer(peer, order.order, "the unit is not annotated on that node")
         else:
             if order.verb == RELOAD_WITH:
                 self._propagated[order.unit] = None
@@ -172,7 +172,7 @@ class RemoteJobs:
         )
         texts = [f"{verb} of {unit} failed ({'; '.join(failures)})"] if failures else []
         if nodes:
-            texts.append(f"no answer from {nodes}; whether {unit} was {verb}ed there is unknown")
+            texts.append(f"no reply from {nodes}; it is unknown whether {unit} was {verb}ed there")
         known = ExitStatus.FAILURE if failures else ExitStatus.SUCCESS
         self._end(pending, ExitStatus.OUTCOME_UNKNOWN if nodes else known, "; ".join(texts))
 

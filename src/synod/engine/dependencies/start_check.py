@@ -75,11 +75,11 @@ def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
             texts = [alarm.text for index, alarm in state.alarms
                     if alarm.node == node and alarm.unit == NO_UNIT and index > row.since]  # fmt: skip
             trouble = f": {texts[-1]}" if texts else ""
-            return f"which is lost; it {action} elsewhere once that is proved to be off{trouble}"
+            return f"which is lost; the unit {action} elsewhere once {node} is fenced{trouble}"
         case NodeState.UNMANAGED:
-            return "whose agent was stopped; nobody takes its units over"
+            return "whose agent was stopped; other nodes do not take over its units"
         case NodeState.LEAVING:
-            return "which is going down"
+            return "which is shutting down or leaving the cluster"
         case _:
             return ""
 
@@ -362,7 +362,7 @@ class StartCheck:
             )
         if cause is not None:
             return CheckResult(
-                Outlook.UNSATISFIABLE, f"{unit} went down with {cause}, and comes back with it"
+                Outlook.UNSATISFIABLE, f"{unit} was stopped with {cause}, and starts again when {cause} does"
             )
         conflicting = conflicting_unit(self._view, self._readiness, unit)
         if conflicting is not None:
@@ -411,7 +411,7 @@ class StartCheck:
             result = self.evaluate(pending, path)
             if result.is_cycle:
                 return result
-            return CheckResult(Outlook.WAITING, f"{unit} comes after {pending}: {result.text}")
+            return CheckResult(Outlook.WAITING, f"{unit} is ordered after {pending}: {result.text}")
         return None
 
     def _evaluate_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult:
@@ -452,7 +452,7 @@ class StartCheck:
                 continue
             result = self.evaluate(name, path)
             if result.outlook is Outlook.WAITING:
-                return CheckResult(Outlook.WAITING, f"{unit} goes where {name} goes: {result.text}")
+                return CheckResult(Outlook.WAITING, f"{unit} is colocated with {name}: {result.text}")
         return None
 
     def _placement(self, unit: UnitName) -> CheckResult:
@@ -460,7 +460,7 @@ class StartCheck:
         nodes = sorted(grant.node for grant in row.grants.values())
         for node in nodes:
             if delay := delay_on(self._view.state, row, node):
-                return CheckResult(Outlook.WAITING, f"{unit} is held by {node}, {delay}")
+                return CheckResult(Outlook.WAITING, f"{unit} is granted to {node}, {delay}")
         if nodes:
             return CheckResult(Outlook.WAITING, f"{unit} is starting on {', '.join(nodes)}")
         if row.desired is None:
@@ -469,8 +469,8 @@ class StartCheck:
             return self._per_node(row, row.spec)
         refusals, home = self.eligibility.refusals(unit), awaited(self._view.state, row)
         if home is not None:
-            text = f"waits for {home}, which was shut down; to start it elsewhere: systemctl start {unit}"
-            return CheckResult(Outlook.WAITING, f"{unit} {text}")
+            hint = f"to start it elsewhere, run: systemctl start {unit}"
+            return CheckResult(Outlook.WAITING, f"{unit} waits for {home}, which was shut down; {hint}")
         if all(refusals.values()):
             reasons = "; ".join(f"{node}: {text}" for node, text in refusals.items())
             return CheckResult(Outlook.UNSATISFIABLE, f"no node may run {unit} ({reasons})")
@@ -480,8 +480,8 @@ class StartCheck:
         """Return the result for a unit without a desired state. An instance may have run earlier."""
         unit = row.unit
         if self._view.is_exclusive(unit) or row.is_seen_alive or self._readiness.pending_states(unit):
-            return CheckResult(Outlook.WAITING, f"nobody has asked for {unit} yet")
-        text = f"{unit} is down, and nobody has asked for it; start it with: systemctl start {unit}"
+            return CheckResult(Outlook.WAITING, f"no start of {unit} has been requested yet")
+        text = f"{unit} is down, and no start was requested; start it with: systemctl start {unit}"
         return CheckResult(Outlook.WAITING, text, stalled=unit)
 
     def _per_node(self, row: Row, spec: UnitSpec) -> CheckResult:
@@ -489,11 +489,12 @@ class StartCheck:
         unit, failed = row.unit, [name for name, state in sorted(row.observed.items()) if state == "failed"]
         known = self._failed.pop(unit, None)
         if not self.eligibility.may_run_on(row.reports, spec):
-            return CheckResult(Outlook.WAITING, f"{unit} may run on none of the nodes that are here")
+            return CheckResult(Outlook.WAITING, f"{unit} may not run on any available node")
         if self.eligibility.may_start_elsewhere(row, spec):
             return CheckResult(Outlook.WAITING, f"{unit} is starting")
         if not failed:
-            text = f"{unit} is {'done' if row.is_done else 'down'}; start it with: systemctl start {unit}"
+            state = "has completed" if row.is_done else "is down"
+            text = f"{unit} {state}; start it with: systemctl start {unit}"
             return CheckResult(Outlook.WAITING, text, stalled=unit)
         since = known[1] if known is not None and known[0] == row.revision else self._view.now
         self._failed[unit] = (row.revision, since)

@@ -198,7 +198,7 @@ class DesiredStateProposer:
     def begin(self, request: PendingRequest) -> None:
         """Propose or defer the entries of a request in state NEW."""
         if isinstance(request, PendingAwait) and self._is_left_out(request.unit):
-            text = f"{request.unit} is left out: the same start starts a unit that conflicts with it"
+            text = f"{request.unit} is not started: the same request starts a unit that conflicts with it"
             self._waiters.end(request, ExitStatus.FAILURE, text)
         elif isinstance(request, PendingAwait):
             request.defer(Usec(self._view.now + GATE_USEC))

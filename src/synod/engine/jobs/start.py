@@ -192,7 +192,7 @@ class StartRequests:
 
     def _dismiss(self, client: int, request: GateRequest) -> None:
         """Reply to an obsolete gate. If the start cannot succeed, log why: that may not be logged yet."""
-        result, text = self._start_check.evaluate(request.unit), "its start was put off or cancelled"
+        result, text = self._start_check.evaluate(request.unit), "the start was postponed or canceled"
         if request.job not in NO_START:
             self.waiters.reply(client, ExitStatus.SUCCESS, text)
             return
@@ -223,7 +223,7 @@ class StartRequests:
         if isinstance(request, GateRequest):
             self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
-        self.waiters.reply(client, ExitStatus.SUCCESS, "started by the cluster when its log is there")
+        self.waiters.reply(client, ExitStatus.SUCCESS, "start deferred until the cluster's log is available")
 
     # Results
 
@@ -273,7 +273,7 @@ class StartRequests:
         if not self.waiters.has_failed_await(gate):  # a failed await is not a user's cancellation
             self.cancellations.revert(gate)
         self.waiters.gone(gate.client)
-        self._lingering_gates.keep(gate.client, gate.unit, "its start was called off")
+        self._lingering_gates.keep(gate.client, gate.unit, "the start was canceled")
 
     def _check_gate(self, gate: PendingGate, *, may_check: bool) -> None:
         unit = gate.unit
@@ -325,7 +325,7 @@ class StartRequests:
         end = row.failure
         if end is None or end.ending is not StopReason.FINISHED or not (row.has_been_up or end.was_skipped):
             return False
-        outcome = "was skipped for a condition of its own" if end.was_skipped else "ran, and has ended"
+        outcome = "was skipped because of an unmet condition" if end.was_skipped else "has completed"
         self.waiters.end_elsewhere(request, f"{request.unit} {outcome} on {end.node}")
         return True
 
@@ -334,7 +334,7 @@ class StartRequests:
         if not self._start_wait.is_stalled(request, result) and result.outlook is not Outlook.UNSATISFIABLE:
             return False
         if self._view.now < request.grace_until:
-            self.waiters.show(request, f"waiting for news: {result.text}")
+            self.waiters.show(request, f"waiting for reports from other nodes: {result.text}")
         else:
             self.waiters.end(request, ExitStatus.FAILURE, result.text)
         return True
@@ -343,14 +343,14 @@ class StartRequests:
         """Reply to the gate of a unit that is up, unless the unit is to start on this node too."""
         spec, grant = self._view.spec(gate.unit), self._view.grant(gate.unit)
         if grant is not None and not grant.is_revoked:
-            self.waiters.show(gate, f"{text}; waiting until it may start here as well")
+            self.waiters.show(gate, f"{text}; waiting until it may also start on this node")
         elif spec is None or not spec.is_exclusive or self._readiness.exported(gate.unit):
             return
         elif self._proposer.unlogged_starts.is_unconfirmed(
             gate, is_confirmed=self._readiness.is_confirmed(gate.unit)
         ):
             self.waiters.show(
-                gate, f"{text}, by the last news; waiting for the cluster's log to confirm that"
+                gate, f"{text} according to the last report; waiting for the cluster's log to confirm that"
             )
         else:
             where = ", ".join(self._readiness.holders(gate.unit))
@@ -377,5 +377,5 @@ class StartRequests:
                 self.waiters.end(
                     request,
                     ExitStatus.TIMEOUT,
-                    f"gave up waiting: {request.status or 'no answer from the cluster'}",
+                    f"timed out: {request.status or 'no reply from the cluster'}",
                 )

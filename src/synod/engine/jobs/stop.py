@@ -254,7 +254,7 @@ class StopRequests:
             done()
             was_late = self._only_here.pop(unit, None) is not None
             if change is None or (change.refusal and (was_late or self._view.row(unit).is_wanted)):
-                why = change.refusal if change is not None else "no quorum for too long"
+                why = change.refusal if change is not None else "it was not committed in time"
                 text = f"The stop of '{unit}' was dropped: {why}."
                 self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
             self._exclusive.reset_run(unit)  # also on success: a start may be applied in the same step
@@ -294,6 +294,6 @@ class StopRequests:
         self._early.pop(client, None)
         unit = self._barriers.abandon(client)
         if unit is not None and not self._view.observed(unit).is_gone:
-            text = f"'{unit}' is stopped before what depends on it on other nodes was down."
+            text = f"Stopping '{unit}' although its dependents may still run: the stop barrier timed out."
             message_id = MessageId.BARRIER_TIMED_OUT
             alarm(self._view, self._proposals, message_id, text, unit, priority=PRIORITY_WARNING)

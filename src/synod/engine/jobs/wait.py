@@ -53,13 +53,13 @@ class StopWait:
             self._end_superseded(command, row)
         elif remaining != lost or row.grants:
             where = [*remaining, *(grant.node for grant in row.grants.values())]
-            self._waiters.show(command, f"{command.unit} is not down on {', '.join(where)} yet")
+            self._waiters.show(command, f"{command.unit} has not stopped on {', '.join(where)} yet")
         elif (dependent := self._running_dependent(command.unit)) is not None:
-            self._waiters.show(command, f"{dependent}, which needs {command.unit}, is not down yet")
+            self._waiters.show(command, f"{dependent}, which needs {command.unit}, has not stopped yet")
         elif self._readiness.is_up(command.unit) or self._view.now < command.grace_until:
             return
         elif lost:
-            hint = f"if {lost[0]} has no power: synodctl confirm-off {lost[0]} --yes"
+            hint = f"if {lost[0]} is powered off, run: synodctl confirm-off {lost[0]} --yes"
             text = f"{command.unit} may still run on {', '.join(lost)}, which cannot be reached; {hint}"
             self._waiters.end(command, ExitStatus.OUTCOME_UNKNOWN, text)
         else:
@@ -93,7 +93,7 @@ class StopWait:
         is_upheld = upholders and row.revision == command.revision  # by the very entry of the stop
         why = f"{upholders} upholds it" if is_upheld else "it was started again"
         return self._waiters.end(
-            command, ExitStatus.FAILURE, f"the stop of {command.unit} was cancelled: {why}"
+            command, ExitStatus.FAILURE, f"the stop of {command.unit} was canceled: {why}"
         )
 
 
@@ -159,17 +159,19 @@ class StartWait:
     def _end(self, command: PendingCommand, row: Row, missing: list[NodeName]) -> None:
         """Reply with the state of the instances that are not up."""
         if failed := [name for name in missing if row.observed[name] == "failed"]:
-            text = f"{command.unit} has failed on {', '.join(failed)}; the journal there says why"
+            text = f"{command.unit} has failed on {', '.join(failed)}; see the journal there"
             self._waiters.end(command, ExitStatus.FAILURE, text)
         else:
-            text = (
-                f"{command.unit} is inactive on {', '.join(missing)}; the journal there says whether it ran"
-            )
+            hint = "check in the journal there whether it ran"
+            text = f"{command.unit} is inactive on {', '.join(missing)}; {hint}"
             self._waiters.end(command, ExitStatus.OUTCOME_UNKNOWN, text)
 
 
 def _oneshot_results(row: Row, nodes: list[NodeName]) -> str:
     ran = ", ".join(name for name in nodes if not row.oneshot_results[name].was_skipped)
     skipped = ", ".join(name for name in nodes if row.oneshot_results[name].was_skipped)
-    parts = (ran and f"ran, and has ended on {ran}", skipped and f"was skipped for a condition on {skipped}")
+    parts = (
+        ran and f"has completed on {ran}",
+        skipped and f"was skipped because of an unmet condition on {skipped}",
+    )
     return f"{row.unit} {'; it '.join(filter(None, parts))}"

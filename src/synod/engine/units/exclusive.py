@@ -128,7 +128,7 @@ class ExclusiveController:
         if view.must_stop_exclusive:
             self._stop(unit, run, view.observed(unit))
         if view.observed(unit).is_gone and not run.has_job:
-            self._release(unit, run, StopReason.STOPPED, "not annotated here any more")
+            self._release(unit, run, StopReason.STOPPED, "it is no longer annotated on the node")
 
     # Units that are annotated here
 
@@ -180,7 +180,7 @@ class ExclusiveController:
         running without its ticket and is now down must wait for the ticket without a grant.
         """
         if self._is_in_conflict(unit):
-            return "more copies have been granted than may run"
+            return "more instances were granted than Instances= allows"
         return "it lacks a ticket" if self._view.row(unit).lacks else ""
 
     def _is_in_conflict(self, unit: UnitName) -> bool:
@@ -259,7 +259,7 @@ class ExclusiveController:
         # If the unit is moving, a start job at the closed gate waits for the move, as on any other node.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
         if (seen.is_gone or is_parked) and not run.has_job:
-            self._release(unit, run, StopReason.STOPPED, "stopped")
+            self._release(unit, run, StopReason.STOPPED, "it was stopped")
 
     def _stop(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> None:
         self._gates.close(unit)
@@ -314,7 +314,7 @@ class ExclusiveController:
             reason = attempt.failure or f"result '{seen.result}'"
             run.exited(self._release_command(unit, run, StopReason.FAILED, reason))
         else:
-            reason = "it is not running any more and nobody stopped it here"
+            reason = "it became inactive without an error"
             run.exited(self._release_command(unit, run, StopReason.FINISHED, reason))
         attempt.note_evaluated()
 
@@ -371,7 +371,7 @@ class ExclusiveController:
             return  # the unit is reconciled again when PID 1 has answered
         run.release()
         self._barriers.forget_stopped_by(unit)
-        text = f"'{unit}' is down ({release.ending}: {release.reason})."
+        text = f"Releasing the grant of '{unit}' ({release.ending}): {release.reason}."
         self._view.outbox.report(MessageId.UNIT_STOPPED, PRIORITY_NOTICE, text, unit)
 
         def settled(change: object) -> None:

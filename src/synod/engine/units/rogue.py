@@ -63,10 +63,11 @@ class RogueInstances:
 
     def _alarm(self, unit: UnitName, row: Row, seen: LocalUnit) -> None:
         holders = ", ".join(sorted(grant.node for grant in row.grants.values()))
-        held = f"{holders} holds it" if holders else "nobody holds it"
+        held = f"it is granted to {holders}" if holders else "no node has a grant for it"
         is_stopped = row.spec is None or row.spec.stops_rogue_copies
-        action = "it is stopped" if is_stopped else f"RogueCopy=alarm; stop it there: systemctl stop {unit}"
-        text = f"'{unit}' runs on {self._view.me} without a grant, and {held}: {action}."
+        hint = f"It keeps running because of RogueCopy=alarm; stop it there with: systemctl stop {unit}"
+        action = "Stopping the rogue instance." if is_stopped else hint
+        text = f"'{unit}' runs on {self._view.me} without a grant; {held}. {action}"
         alarm(self._view, self._proposals, MessageId.ROGUE_COPY, text, unit)
         if is_stopped:
             self._stop(unit, seen)

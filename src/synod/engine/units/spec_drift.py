@@ -43,8 +43,8 @@ class SpecDrift:
         elif self._differing.get(unit) != (mine, spec):
             self._differing[unit] = (mine, spec)
             text = (
-                f"The annotation of '{unit}' on this node differs from the one that counts in the cluster: "
-                "nothing of it is started here. Make them equal, or choose this one with: "
+                f"The annotation of '{unit}' on this node differs from the adopted annotation, so this node "
+                "gets no new grant for it. Make the annotations equal, or adopt this node's version with: "
                 f"synodctl adopt {unit} --from {self._view.me}"
             )
             self._view.outbox.report(MessageId.SPEC_DIFFERS, PRIORITY_WARNING, text, unit)
