@@ -125,7 +125,7 @@ def test_a_switch_that_hangs_is_left():
         port = str(mute.getsockname()[1])
         done = run("-o", "off", "-n", "node1", "-a", "127.0.0.1", "-u", port, "-p", SECRET, "-t", "1")
     assert (done.returncode, done.stdout) == (1, "")
-    assert done.stderr == f"the switch at 127.0.0.1 port {port} does not answer within 1 s\n"
+    assert done.stderr == f"the switch at 127.0.0.1 port {port} did not reply within 1 s\n"
 
 
 @replies(b"ok node1,on node2,off\n")

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make demo``: boots three nodes, runs the scenarios, draws their timeline, and removes the nodes.
 
-Exit status 0 when every promise was kept, 1 when one was broken or a step failed, those of synodctl(1) when
-it could not begin. The lab goes down whatever happens, also on SIGTERM and Ctrl-C; what a SIGKILL leaves is
-removed by the next run.
+The exit status is 0 if every check passed, 1 if a check or a step failed, and as in synodctl(1) if the demo
+could not begin. The lab is always removed, also on SIGTERM and Ctrl-C. After a SIGKILL, the next run
+removes it.
 """
 
 import argparse
@@ -31,13 +31,13 @@ _LAB: Final = "demo"
 _RELEASE: Final = "bookworm"
 _LIMIT_SEC: Final = 90.0
 _LAST_LINES: Final = 12
-_SUBTITLE: Final = (f"db is Debian's own {DB}, on node1; web is a small HTTP service that queries it, on "
-                    f"node2 or else node3, beside its address {ADDRESS}. Times are systemd's own.")
+_SUBTITLE: Final = (f"db is Debian's {DB} on node1. web is an HTTP service that requires db. It runs on "
+                    f"node2 or node3, together with its floating IP address, {ADDRESS}.")
 
 
 def main() -> int:
     """Run the demo."""
-    parser = command.make_parser("demo", "A cluster keeps its promises, live.", "demo")
+    parser = command.make_parser("demo", "Show and check Synod's guarantees on three nodes.", "demo")
     parser.add_argument("--deb", type=Path, help="package of Synod (default: the newest in build/)")
     return command.run(parser, _present)
 
@@ -51,24 +51,24 @@ def _present(options: argparse.Namespace) -> int:
         console.failure(str(error))
         return int(error.exit_status)
     except SystemExit:
-        console.failure("interrupted; the nodes are gone")
+        console.failure("interrupted; the nodes have been removed")
         raise
 
 
 def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int:
     require_root()
     require_unused(_LAB)
-    console.heading("Synod: systemd's dependencies across three nodes")
-    console.quote(("The nodes' Debian is built the first time, which takes a minute or two.",))
+    console.heading("Synod: systemd dependencies across three nodes")
+    console.quote(("The first run builds a Debian image for the nodes, which takes a minute or two.",))
     begin = time.monotonic()
     rootfs.prepare(_RELEASE, PACKAGES, deb)
-    console.step(f"Debian with PostgreSQL and {deb.name} for the nodes", time.monotonic() - begin)
+    console.step(f"the image is ready: Debian, PostgreSQL and {deb.name}", time.monotonic() - begin)
     begin = time.monotonic()
     with (
         boot(_LAB, release=_RELEASE, packages=PACKAGES, deb=deb) as cluster,
         tempfile.TemporaryDirectory(prefix="synod-demo-") as scratch,
     ):
-        console.step(f"{', '.join(NODES)}: three systemd machines have booted", time.monotonic() - begin)
+        console.step(f"{', '.join(NODES)}: three systemd containers have booted", time.monotonic() - begin)
         testbed = Testbed(cluster)
         session = Session(
             testbed=testbed, console=console, output=Path(scratch, "requests"), monitor=testbed.monitor()
@@ -83,12 +83,12 @@ def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int
     took = time.monotonic() - begin
     if not failure and took >= _LIMIT_SEC:
         failure = f"the demo took longer than {_LIMIT_SEC:g} s"
-    console.summary((*session.figures, ("all of it, from the boot to the clean-up", f"{took:.1f} s"),
+    console.summary((*session.figures, ("the whole demo, from boot to clean-up", f"{took:.1f} s"),
                       ("timeline", str(picture))))
     if failure:
         console.failure(failure)
         return 1
-    console.success(f"{sum(len(scenario.kept) for scenario in recording.scenarios)} promises, all kept")
+    console.success(f"all {sum(len(scenario.kept) for scenario in recording.scenarios)} checks passed")
     return 0
 
 
@@ -110,7 +110,7 @@ def _run_scenarios(session: Session, recording: Recording) -> str:
         if recording.scenarios:
             session.console.end(clock())
         _show_journals(session, since)
-        kind = "a promise was broken" if isinstance(error, BrokenPromiseError) else "the demo cannot go on"
+        kind = "a check failed" if isinstance(error, BrokenPromiseError) else "the demo cannot continue"
         return f"{kind}: {error}"
     finally:
         session.monitor.stop()

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Prints the demo as it runs: commands, their results and times, and the result of every check.
 
-A promise is a guarantee of Synod that the demo checks. The first broken promise ends the demo.
+In this code a check is called a promise. The first check that fails ends the demo.
 """
 
 import textwrap
@@ -94,9 +94,9 @@ class Console:
     def order(self, gap: Gap | None, text: str) -> None:
         """Tell whether two things happened in the promised order, and how far apart."""
         if gap is None:
-            self.promise(False, f"{text}: the journals do not show both")
+            self.promise(False, f"{text}: one of the two events is missing from the journals")
             return
-        self.promise(gap.usec > 0, f"{text}, by {gap.usec / 1000:.1f} ms", gap)
+        self.promise(gap.usec > 0, f"{text} (gap: {gap.usec / 1000:.1f} ms)", gap)
 
     def silence(self, found: Silence) -> None:
         """Keep for the picture how long the client outside had no answer."""

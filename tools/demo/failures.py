@@ -40,21 +40,21 @@ def kill_agents(session: Session) -> None:
     for victim in victims:
         role = "the leader's agent" if victim == leader else "the agent"
         console.command(testbed.run(victim, _KILL))
-        console.quote((f"{role} on {victim} is gone",))
+        console.quote((f"{role} on {victim} was killed",))
     back = session.cluster.wait(lambda: _are_replaced(session, victims, agents) and session.is_quorate(),
                       "new agents run and the cluster is quorate", timeout=_AGENT_SEC)
-    console.promise(_running(session) == before, "no unit was touched: same InvocationIDs, same processes")
+    console.promise(_running(session) == before, "no unit was restarted: same invocation IDs and PIDs")
     touched = testbed.moments(begin)
     console.happened(touched, begin)
-    console.promise(not touched, "systemd started and stopped nothing")
+    console.promise(not touched, "systemd neither started nor stopped db, web or the address")
     session.promise_answers(begin)
     console.promise(True, f"the cluster is quorate again, {back:.2f} s after the kill")
-    session.figures.append(("agent and leader killed with -9: quorate again", f"{back:.2f} s"))
+    session.figures.append(("SIGKILL of two agents, until the cluster is quorate", f"{back:.2f} s"))
     session.promise_status(session.type("node2", "systemctl", "stop", WEB, timeout=STOP_SEC))
     started = session.type("node3", "systemctl", "start", WEB)
     session.promise_status(started)
     session.promise_places()
-    session.figures.append(("the next systemctl start web on node3", seconds(started)))
+    session.figures.append(("systemctl start web on node3, after the agents' restart", seconds(started)))
 
 
 def lose_power(session: Session) -> None:
@@ -64,7 +64,7 @@ def lose_power(session: Session) -> None:
     session.cluster.wait(
         lambda: _is_served(session, clock() - 1_000_000), "the client is served", timeout=_SERVED_SEC
     )
-    console.quote((f"{session.leader()} leads; now: synodctl lab kill {victim}",))
+    console.quote((f"the leader is {session.leader()}; cutting the power: synodctl lab kill {victim}",))
     loss = testbed.cut_power(victim)
     # A request that was made when the node was dead cannot have been answered by it.
     dead = clock()
@@ -76,17 +76,17 @@ def lose_power(session: Session) -> None:
     console.happened(sorted((*moments, *marks), key=lambda event: event.usec), loss.usec)
     _promise_proof(session, marks, moments)
     session.promise_order(moments, (VIP, Step.STARTED), (WEB, Step.STARTING),
-                       "the address is on node3 before web begins to start there")
+                       "the IP address is up on node3 before web starts there")
     session.promise_places()
-    console.promise(all(moment.unit != DB for moment in moments), "db was not touched")
+    console.promise(all(moment.unit != DB for moment in moments), "db kept running")
     missed = _silence(session, loss)
-    text = f"the client outside had no answer for {missed.seconds:.2f} s; {_SILENCE_SEC:g} s are allowed"
+    text = f"the HTTP client got no response for {missed.seconds:.2f} s (limit: {_SILENCE_SEC:g} s)"
     console.promise(missed.seconds < _SILENCE_SEC, text)
-    session.figures.append(("node2 loses its power: no answer over HTTP for", f"{missed.seconds:.2f} s"))
+    session.figures.append(("HTTP outage after node2 loses power", f"{missed.seconds:.2f} s"))
     _promise_data(session)
     said = session.ask_why("node3", WEB)
     console.promise(f"{WEB} runs on node3" in said and f"{victim} " in said and "fenced" in said,
-                     f"why tells where web runs, and what keeps it from {victim}")
+                     f"synodctl why shows that web runs on node3 and that {victim} is fenced")
 
 
 def come_back(session: Session) -> None:
@@ -100,25 +100,25 @@ def come_back(session: Session) -> None:
     took = (online.usec - power.usec) / 1e6
     session.cluster.wait(
         lambda: bool(_skipped(session, victim, power)),
-        f"the boot of {victim} comes to web",
+        f"systemd on {victim} has skipped web at boot",
         timeout=_BOOT_SEC,
     )
     samples = session.monitor.samples
     enough = len(samples) + _LOOKS
-    session.cluster.wait(lambda: len(samples) >= enough, "all nodes are looked at", timeout=_BOOT_SEC)
+    session.cluster.wait(lambda: len(samples) >= enough, "all nodes are sampled", timeout=_BOOT_SEC)
     session.monitor.stop()
     happened: list[Moment | Mark] = [*testbed.moments(power.usec), *testbed.marks(power.usec)]
     console.happened(sorted(happened, key=lambda event: event.usec), power.usec)
     console.promise(True, f"{victim} has booted and is a member again after {took:.2f} s")
-    console.promise(True, f"web is enabled there; the boot of {victim} came to it and started nothing")
+    console.promise(True, f"web is enabled on {victim}, but systemd skipped it at boot")
     _promise_one_copy(session, samples)
-    console.promise(_running(session) == before, "no unit was touched: same InvocationIDs, same processes")
+    console.promise(_running(session) == before, "no unit was restarted: same invocation IDs and PIDs")
     session.promise_answers(power.usec)
     # Web follows its address.
     said = session.ask_why(victim, VIP)
     console.promise(f"{VIP} runs on node3" in said and "100 Prefer=node2:100" in said,
-                     f"why tells that {victim} is preferred; what runs is not moved for it")
-    session.figures.append(("power back until node2 is a member again", f"{took:.2f} s"))
+                     f"synodctl why shows that {victim} is preferred, but the address stays on node3")
+    session.figures.append(("power-on of node2, until it is a member again", f"{took:.2f} s"))
 
 
 def _promise_proof(session: Session, marks: Sequence[Mark], moments: Sequence[Moment]) -> None:
@@ -126,7 +126,7 @@ def _promise_proof(session: Session, marks: Sequence[Mark], moments: Sequence[Mo
     proof = next((mark for mark in marks
                   if mark.change is Change.FENCED and "fence device" in mark.reason), None)
     first = next((moment for moment in moments if moment.step is Step.STARTING), None)
-    text = "node2 is proved to be off before anything starts elsewhere"
+    text = "node2 is confirmed off before any unit starts on node3"
     session.console.order(Gap(first=proof, then=first, text=text) if proof and first else None, text)
 
 
@@ -137,7 +137,7 @@ def _promise_data(session: Session) -> None:
     answer = session.console.command(session.testbed.curl())
     session.console.quote(answer.stdout.expandtabs(12).splitlines())
     session.console.promise(written.status == 0 and answer.status == 0 and f"{_ITEM}\t1\n" in answer.stdout,
-                          f"web answers from PostgreSQL as ever, with the row '{_ITEM}' that is new")
+                          f"web's response from node3 contains the new row '{_ITEM}'")
 
 
 def _promise_one_copy(session: Session, samples: Sequence[Sample]) -> None:
@@ -145,10 +145,10 @@ def _promise_one_copy(session: Session, samples: Sequence[Sample]) -> None:
     places = [place for sample in samples for place in (sample.runs_on, sample.is_address_of)]
     is_moved = bool(samples) and (samples[0].runs_on, samples[-1].runs_on) == (("node2",), ("node3",))
     session.console.promise(is_moved and all(len(nodes) < 2 for nodes in places),
-                          f"{len(samples)} looks at all nodes since the power loss: never a second copy")
+                          f"{len(samples)} samples since the power loss show no second instance")
     doubles = overlaps(session.cluster.copies(UNITS, session.begin))
     session.console.quote(str(double) for double in doubles)
-    session.console.promise(not doubles, "nor do the nodes' journals tell of one since the first scenario")
+    session.console.promise(not doubles, "the journals show no second instance since scenario 1")
 
 
 def _silence(session: Session, loss: Mark) -> silence.Silence:
@@ -156,7 +156,7 @@ def _silence(session: Session, loss: Mark) -> silence.Silence:
     replies = sorted(request.end for request in session.requests(0) if request.is_answered)
     found = silence.longest(replies, loss.usec)
     if found is None:
-        raise SynodError("the client outside had no answer before the power loss")
+        raise SynodError("the HTTP client got no response before the power loss")
     session.console.silence(found)
     return found
 

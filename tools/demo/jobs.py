@@ -26,17 +26,17 @@ def start_elsewhere(session: Session) -> None:
     session.promise_status(done)
     found = session.testbed.moments(done.begin)
     gap = session.promise_order(found, (DB, Step.STARTED), (WEB, Step.STARTING),
-                             "db is up on node1 before web begins to start on node2")
-    beside = journal.gap(found, (VIP, Step.STARTED), (WEB, Step.STARTING), "the address is there before web")
-    session.console.promise(beside is not None and beside.usec > 0, "so is web's address, on node2")
+                             "db is active on node1 before web starts on node2")
+    beside = journal.gap(found, (VIP, Step.STARTED), (WEB, Step.STARTING), "the address is up before web")
+    session.console.promise(beside is not None and beside.usec > 0, "the IP address is up before web starts")
     session.promise_places()
     here = [line for line in session.testbed.messages("node3", WEB, done.begin) if "node2" in line]
-    session.console.quote(f"node3, in the log of {WEB}: {line}" for line in here[:1])
-    session.console.promise(bool(here), "node3 tells where web runs")
-    session.figures.append(("systemctl start web on node3: started elsewhere, db first", seconds(done)))
-    session.figures.append(("  of which PostgreSQL's own start", milliseconds(
+    session.console.quote(f"node3, journal of {WEB}: {line}" for line in here[:1])
+    session.console.promise(bool(here), "the journal on node3 shows where web runs")
+    session.figures.append(("systemctl start web on node3, which first starts db", seconds(done)))
+    session.figures.append(("  of which PostgreSQL's start-up", milliseconds(
         journal.gap(found, (DB, Step.STARTING), (DB, Step.STARTED), "db starts"))))
-    session.figures.append(("  of which between db's readiness and web's start", milliseconds(gap)))
+    session.figures.append(("  of which from db active to web starting", milliseconds(gap)))
 
 
 def answer_with_data(session: Session) -> None:
@@ -44,12 +44,12 @@ def answer_with_data(session: Session) -> None:
     sql = f"INSERT INTO item VALUES ('{_ITEM}', 7)"
     written = session.testbed.run("node1", setup.psql("--dbname=shop", f"--command={sql}"))
     session.console.command(replace(written, text=f'psql shop -c "{sql}"'))
-    session.console.promise(written.status == 0, "a new row is in the table")
+    session.console.promise(written.status == 0, "a new row is inserted into the table")
     answer = session.console.command(session.testbed.curl())
     session.console.quote(answer.stdout.expandtabs(12).splitlines())
     session.console.promise(answer.status == 0 and f"{_ITEM}\t7\n" in answer.stdout,
-                          f"web answers from PostgreSQL, with the row '{_ITEM}' that is new")
-    session.figures.append(("an HTTP request, answered from PostgreSQL", f"{answer.seconds * 1000:.0f} ms"))
+                          f"web's response contains the new row '{_ITEM}'")
+    session.figures.append(("an HTTP request that queries PostgreSQL", f"{answer.seconds * 1000:.0f} ms"))
 
 
 def stop_provider(session: Session) -> None:
@@ -57,8 +57,8 @@ def stop_provider(session: Session) -> None:
     done = session.type("node1", "systemctl", "stop", DB, timeout=STOP_SEC)
     session.promise_status(done)
     gap = session.promise_web_stopped_first(done.begin)
-    session.figures.append(("systemctl stop db on node1, web stopped first on node2", seconds(done)))
-    session.figures.append(("  of which between web's end and db's stop", milliseconds(gap)))
+    session.figures.append(("systemctl stop db on node1, which first stops web on node2", seconds(done)))
+    session.figures.append(("  of which from web stopped to db stopping", milliseconds(gap)))
     again = session.console.command(
         session.testbed.run("node1", ("systemctl", "start", DB), timeout=START_SEC)
     )
@@ -69,9 +69,9 @@ def stop_provider(session: Session) -> None:
     session.console.happened(found, again.begin)
     session.promise_status(again)
     session.promise_order(
-        found, (DB, Step.STARTED), (WEB, Step.STARTING), "web comes back by itself, after db"
+        found, (DB, Step.STARTED), (WEB, Step.STARTING), "web starts again automatically, after db"
     )
-    session.figures.append(("web answers again after systemctl start db", f"{again.seconds + waited:.2f} s"))
+    session.figures.append(("systemctl start db, until web answers", f"{again.seconds + waited:.2f} s"))
 
 
 def refuse_with_reason(session: Session) -> None:
@@ -80,19 +80,19 @@ def refuse_with_reason(session: Session) -> None:
     session.cluster.lab.write("node1", setup.DATABASE_CONF, setup.LISTENING + _BROKEN_SETTING)
     session.console.quote((f"node1, in {setup.DATABASE_CONF}: {_BROKEN_SETTING.strip()}",))
     refused = session.type("node3", "systemctl", "start", WEB)
-    session.console.promise(refused.status != 0, "the start of web is refused")
+    session.console.promise(refused.status != 0, "the start of web fails")
     lines = session.testbed.messages("node3", WEB, refused.begin)
     reason = [line for line in lines if DB in line and "node1" in line and "fail" in line]
-    session.console.quote(f"node3, in the log of {WEB}: {line}" for line in reason[:1])
-    session.console.promise(bool(reason), "web's log on node3 tells the reason, with db and its node")
+    session.console.quote(f"node3, journal of {WEB}: {line}" for line in reason[:1])
+    session.console.promise(bool(reason), "web's journal on node3 reports that db failed on node1")
     found = session.testbed.moments(refused.begin)
     started = [moment for moment in found if moment.unit == WEB and moment.step is Step.STARTING]
-    session.console.promise(not started, "web was not started anywhere")
+    session.console.promise(not started, "web was not started on any node")
     session.cluster.lab.write("node1", setup.DATABASE_CONF, setup.LISTENING)
     repaired = session.type("node3", "systemctl", "start", WEB)
     session.promise_status(repaired)
     session.promise_places()
-    session.figures.append(("systemctl start web refused with the reason, db failing", seconds(refused)))
+    session.figures.append(("systemctl start web, which fails because db fails", seconds(refused)))
 
 
 def power_off(session: Session) -> None:
@@ -107,10 +107,10 @@ def power_off(session: Session) -> None:
     session.console.promise(True, f"node1 is off {off:.2f} s after the command")
     others = tuple(node for node in NODES if node != "node1")
     session.cluster.wait(lambda: session.is_quorate(others) and session.leader() in others,
-                    "node2 and node3 go on without node1", timeout=_GO_ON_SEC)
-    session.console.promise(True, f"node2 and node3 go on: quorate, led by {session.leader()}")
+                    "node2 and node3 have a quorum without node1", timeout=_GO_ON_SEC)
+    session.console.promise(True, f"node2 and node3 keep the quorum; the leader is {session.leader()}")
     session.ask_why("node3", WEB)
     session.figures.append(
-        ("poweroff of node1, web stopped first elsewhere, until it is off", f"{off:.2f} s")
+        ("systemctl poweroff on node1, which first stops web on node3", f"{off:.2f} s")
     )
-    session.figures.append(("  of which between web's end and db's stop", milliseconds(gap)))
+    session.figures.append(("  of which from web stopped to db stopping", milliseconds(gap)))

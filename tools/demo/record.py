@@ -22,7 +22,7 @@ class Step(Enum):
     FAILED = "failed"
     REFUSED = "not started: a dependency failed"
     """A start job that ended before it could touch the unit."""
-    SKIPPED = "skipped: not here"
+    SKIPPED = "skipped: not placed on this node"
     """A start job that ended well without starting the unit: its conditions do not hold on the node."""
 
 
@@ -39,10 +39,10 @@ class Moment:
 class Change(Enum):
     """A new state of a node."""
 
-    POWER_LOST = "loses its power"
+    POWER_LOST = "loses power"
     POWER_BACK = "has power again"
     OFF = "is off"
-    LOST = "is lost"
+    LOST = "is declared lost"
     """So the cluster's leader says."""
     FENCED = "is fenced"
     """It is proved that nothing runs there any more."""

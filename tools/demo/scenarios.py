@@ -7,13 +7,13 @@ from demo import failures, jobs
 from demo.session import Session
 
 SCENARIOS: tuple[tuple[str, Callable[[Session], None]], ...] = (
-    ("systemctl start web on node3: db starts first on node1, then web on node2", jobs.start_elsewhere),
-    ("An HTTP request is answered with data from PostgreSQL", jobs.answer_with_data),
-    ("systemctl stop of db on node1: web stops before it", jobs.stop_provider),
-    ("A provider that fails: the start of web is refused with the reason", jobs.refuse_with_reason),
-    ("The agent and the leader are killed with -9: no unit is touched, the next start works",
+    ("systemctl start web on node3: db starts on node1, then web starts on node2", jobs.start_elsewhere),
+    ("web answers an HTTP request with data from db", jobs.answer_with_data),
+    ("systemctl stop db on node1: web stops first, on node2", jobs.stop_provider),
+    ("db cannot start: the start of web fails, and its journal has the reason", jobs.refuse_with_reason),
+    ("Two Synod agents, including the leader, are killed with SIGKILL: the units keep running",
      failures.kill_agents),
-    ("node2 loses its power: web and its address answer from node3", failures.lose_power),
-    ("node2 comes back: no second copy, nothing is moved", failures.come_back),
-    ("poweroff of node1: web stops first", jobs.power_off),
+    ("node2 loses power: web and its IP address fail over to node3", failures.lose_power),
+    ("node2 boots again: web stays on node3, and no second instance starts", failures.come_back),
+    ("systemctl poweroff on node1: web stops on node3 before db stops", jobs.power_off),
 )

@@ -75,7 +75,7 @@ class Session:
                     for unit, found in states.items() for node, state in found.items())
         text = "; ".join(f"{unit}: {', '.join(f'{node} {state}' for node, state in found.items())}"
                          for unit, found in states.items())
-        kept = f"db is active on node1 only, web and its address on {self.home} only"
+        kept = f"db is active on node1 only, web and its IP address on {self.home} only"
         self.console.promise(right, kept if right else text)
 
     def promise_answers(self, since: int) -> None:
@@ -83,17 +83,17 @@ class Session:
         requests = self.requests(since)
         missed = sum(not request.is_answered for request in requests)
         self.console.promise(bool(requests) and not missed,
-                              f"{len(requests) - missed} of {len(requests)} requests were answered")
+                              f"{len(requests) - missed} of {len(requests)} HTTP requests were answered")
 
     def promise_web_stopped_first(self, since: int) -> Gap | None:
         """Hold web to its stop, and the database to what it owes web until then."""
         gap = self.promise_order(self.testbed.moments(since), (WEB, Step.STOPPED), (DB, Step.STOPPING),
-                                 f"web has stopped on {self.home} before db begins to stop on node1")
+                                 f"web has stopped on {self.home} before db stops on node1")
         lines = self.testbed.messages(self.home, WEB, since)
         last_query = [line for line in lines if "last query" in line]
         self.console.quote(f"{self.home}, {WEB}: {line}" for line in last_query)
         self.console.promise(
-            bool(last_query), "web's last query, asked while it stopped, was still answered"
+            bool(last_query), "db still answered the query that web sent while stopping"
         )
         return gap
 

@@ -28,7 +28,7 @@ def found_cluster(testbed: Testbed, console: Console) -> None:
     first, *others = NODES
     # An agent looks for devices when it becomes a member.
     fence.install(testbed.cluster.lab)
-    console.quote((f"/{fence.DEVICE.strip('/')}: the nodes can switch each other off",))
+    console.quote((f"/{fence.DEVICE.strip('/')}: a fence device that can power off each node",))
     init = ("synodctl", "init", "--name", "demo", "--address", "10.77.0.1")
     console.command(_succeed(testbed.run(first, init)))
     for node in others:
@@ -43,7 +43,7 @@ def fill_database(testbed: Testbed, console: Console) -> None:
     """Give PostgreSQL on the first node something to tell, and let the other nodes ask it."""
     node = NODES[0]
     sql = _succeed(testbed.run(node, psql(*(f"--command={command}" for command in _SQL))))
-    console.command(sql, shown="psql: a database 'shop' with a table 'item' of three rows")
+    console.command(sql, shown="psql: create the database 'shop' with a table 'item' of three rows")
     testbed.cluster.lab.write(node, DATABASE_CONF, LISTENING)
     _succeed(testbed.run(node, ("sh", "-c", f"echo '{_ACCESS}' >>/etc/postgresql/15/main/pg_hba.conf")))
 
@@ -61,7 +61,7 @@ def annotate(testbed: Testbed, console: Console) -> None:
     # Every node would start web when it boots: the cluster sees to it that one does.
     for words in (("systemctl", "enable", "--no-reload", WEB), ("systemctl", "daemon-reload")):
         _show_slowest(console, [_succeed(done) for done in testbed.run_everywhere(words)])
-    console.step("the cluster knows what every node has of the units", testbed.cluster.wait(
+    console.step("every node has reported its annotated units", testbed.cluster.wait(
         lambda: all(_is_reported(testbed, unit) for unit in UNITS), "every node has reported the units"))
 
 

@@ -77,7 +77,7 @@ class Lab:
         if not 1 <= nodes <= state.NODES_MAX:
             raise UsageError(f"a lab has 1 to {state.NODES_MAX} nodes, not {nodes}")
         if on_reset not in ("boot", "stay"):
-            raise UsageError(f"on_reset is 'boot' or 'stay', not '{on_reset}'")
+            raise UsageError(f"on_reset must be 'boot' or 'stay', not '{on_reset}'")
         require_programs("systemd-nspawn", "nft", "unshare", "nsenter", "setsid")
         if self.name in remains.orphans():
             self.down()
@@ -175,9 +175,9 @@ class Lab:
         if not wait_until(lambda: self.status(node) in _BOOTED or not self._is_powered(node),
                           timeout=timeout, poll=_BOOT_POLL_SEC):
             status = self.status(node)
-            raise TimedOutError(f"{node} has not booted within {timeout:g} s: it is '{status}'; see {log}")
+            raise TimedOutError(f"{node} did not boot within {timeout:g} s (state '{status}'); see {log}")
         if not self._is_powered(node):
-            raise LabError(f"{node} went off while it booted; see {log}")
+            raise LabError(f"{node} powered off while booting; see {log}")
 
     def cut(self, source: str, target: str, *, one_way: bool = False) -> None:
         """Drop all that goes from one node, or ``outside``, to another, and back unless ``one_way``."""

@@ -76,7 +76,7 @@ def start(name: str) -> Switch:
             subprocess.run(("sh", "-c", _JOIN, "sh", *files, "--", *server), env=environment,
                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
     if not wait_until(_record(name).exists, timeout=_START_SEC):
-        raise LabError(f"the switch of lab '{name}' does not start; see {lab.directory}/{name}/switch.log")
+        raise LabError(f"the switch of lab '{name}' did not start; see {lab.directory}/{name}/switch.log")
     return Switch(**json.loads(_record(name).read_text(encoding="utf-8")))
 
 
@@ -146,7 +146,7 @@ def _answer(name: str, switch: Switch, connection: socket.socket) -> bool:
 
 def _act(lab: Lab, verb: str, node: str, *, is_lying: bool) -> str:
     if verb not in VERBS:
-        raise LabError(f"the switch has no action '{verb}'; it has {', '.join(VERBS)}")
+        raise LabError(f"unknown action '{verb}'; the switch supports: {', '.join(VERBS)}")
     if verb == "monitor":
         return ""
     if verb == "list":

@@ -56,14 +56,14 @@ class Identity:
 def require_root() -> None:
     """Refuse to go on without the privilege that namespaces, mounts and cgroups need."""
     if os.geteuid() != 0:
-        raise NotPermittedError("the lab makes namespaces, mounts and cgroups: run it as root")
+        raise NotPermittedError("the lab creates namespaces, mounts and cgroups; run it as root")
 
 
 def require_programs(*names: str) -> None:
     """Refuse to go on when a program is missing; the error names the Debian packages to install."""
     missing = sorted({_PACKAGES[name] for name in names if shutil.which(name) is None})
     if missing:
-        raise NotConfiguredError(f"programs are missing here; try: apt install {' '.join(missing)}")
+        raise NotConfiguredError(f"required programs are missing; try: apt install {' '.join(missing)}")
 
 
 def run(argv: Sequence[str], *, what: str, timeout: float, stdin: str = "") -> str:

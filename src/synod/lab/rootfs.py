@@ -64,7 +64,7 @@ def prepare(release: str, packages: Sequence[str], deb: Path | None) -> tuple[st
     Takes 15 to 60 s the first time, some seconds for a new .deb, nothing otherwise.
     """
     if release not in sources.RELEASES:
-        raise UsageError(f"the lab knows no release '{release}'; try one of: {', '.join(sources.RELEASES)}")
+        raise UsageError(f"unknown Debian release '{release}'; try one of: {', '.join(sources.RELEASES)}")
     if deb is not None and not deb.is_file():
         raise UsageError(f"'{deb}' is not a file; try: make deb")
     base = _base(release, packages)
@@ -125,7 +125,7 @@ def _maker_of(place: Path) -> Iterator[Path | None]:
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("a", encoding="utf-8") as file:
         if not wait_until(lambda: state.try_lock(file.fileno()), timeout=_BUILD_SEC):
-            raise TimedOutError(f"{CACHE}/lock is held by another build for more than {_BUILD_SEC:g} s")
+            raise TimedOutError(f"another build has held {CACHE}/lock for more than {_BUILD_SEC:g} s")
         if place.is_dir():
             yield None
             return

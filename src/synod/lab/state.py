@@ -66,7 +66,8 @@ def namespace_file(lab: str, port: str) -> str:
 def check_name(name: str) -> str:
     """Return the lab's name; it becomes part of names of namespaces, groups and directories."""
     if _NAME.fullmatch(name) is None:
-        raise UsageError(f"'{name}' cannot name a lab; use at most 16 lower-case letters and digits")
+        raise UsageError(f"invalid lab name '{name}'; use at most 16 lower-case letters and digits, "
+                         "beginning with a letter")
     return name
 
 
@@ -87,7 +88,7 @@ def create(state: LabState) -> None:
     with _locked():
         path = _path(state.name)
         if path.exists():
-            raise LabError(f"lab '{state.name}' exists already; try: synodctl lab down --name {state.name}")
+            raise LabError(f"lab '{state.name}' already exists; try: synodctl lab down --name {state.name}")
         path.parent.mkdir(parents=True, exist_ok=True)
         _write(state)
 

@@ -9,10 +9,10 @@ import pytest
 from synod.lab import remains
 from tests.paths import ROOT
 
-WORDS = ("systemctl start web", "the start of web is refused", "killed with -9", "node2 loses its power",
-         "node2 comes back: no second copy", "synodctl why", "poweroff of node1")
+WORDS = ("systemctl start web", "the start of web fails", "killed with SIGKILL", "node2 loses power",
+         "no second instance starts", "synodctl why", "systemctl poweroff on node1")
 """What README says that is shown."""
-DRAWN = ("power lost", "fenced", "power back", "no answer for")
+DRAWN = ("power lost", "fenced", "powered on", "no response for")
 
 
 @pytest.mark.system
@@ -21,9 +21,9 @@ def test_make_demo_keeps_every_promise() -> None:
         ["make", "demo"], cwd=ROOT, capture_output=True, text=True, check=False, timeout=600
     )
     assert result.returncode == 0, result.stdout[-4000:] + result.stderr[-2000:]
-    assert "promises, all kept" in result.stdout
+    assert re.search(r"all \d+ checks passed", result.stdout)
     assert [words for words in WORDS if words not in result.stdout] == []
-    assert re.search(r"the client outside had no answer for \d+\.\d\d s", result.stdout)
+    assert re.search(r"the HTTP client got no response for \d+\.\d\d s", result.stdout)
     picture = (ROOT / "build/demo/timeline.svg").read_text()
     assert picture.lstrip().startswith("<")
     assert [words for words in DRAWN if words not in picture] == []

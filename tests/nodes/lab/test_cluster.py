@@ -185,7 +185,7 @@ def test_a_node_that_resets_itself_stays_down(lab: Lab) -> None:
 
 
 def test_a_second_lab_of_the_same_name_is_refused_and_another_one_is_not(lab: Lab) -> None:
-    with pytest.raises(LabError, match="lab 'testcluster' exists already; try: synodctl lab down"):
+    with pytest.raises(LabError, match="lab 'testcluster' already exists; try: synodctl lab down"):
         Lab("testcluster").up(nodes=1)
     with Lab("testother") as other:
         other.up(nodes=1, on_reset="boot")
@@ -207,9 +207,9 @@ def test_mistakes_are_named(lab: Lab) -> None:
         lab.kill("node9")
     with pytest.raises(NoSuchObjectError, match=r"there is no lab 'absent'; try: synodctl lab list"):
         Lab.attach("absent")
-    with pytest.raises(UsageError, match="'No-Name' cannot name a lab"):
+    with pytest.raises(UsageError, match="invalid lab name 'No-Name'"):
         Lab("No-Name")
-    with pytest.raises(UsageError, match="the lab knows no release 'sid'"):
+    with pytest.raises(UsageError, match="unknown Debian release 'sid'"):
         Lab("absent").up(release="sid")
     with pytest.raises(UsageError, match=r"'/nowhere\.deb' is not a file; try: make deb"):
         Lab("absent").up(deb=Path("/nowhere.deb"))
@@ -269,6 +269,6 @@ def test_up_replaces_what_a_crash_has_left_even_without_a_record() -> None:
 
 def test_a_failed_up_leaves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rootfs, "prepare", lambda *_: ("/nowhere",))
-    with pytest.raises(SynodError, match="node1 went off while it booted; see /var/lib/synod-lab/"):
+    with pytest.raises(SynodError, match="node1 powered off while booting; see /var/lib/synod-lab/"):
         Lab("testfailed").up(nodes=1)
     assert leftovers("testfailed") == []

@@ -118,7 +118,7 @@ def test_an_upgrade_replaces_the_agent_and_touches_no_other_unit(lab: Lab, deb: 
 @pytest.mark.parametrize(("obstacle", "complaint"), [
     ("/run/synod/grant/db.service", "synod: not removed: this node still holds the grant of 'db.service'"),
     ("/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf",
-     "synod: not removed: the unit of '/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf'"),
+     "synod: not removed: the drop-in '/etc/systemd/system/db.service.d/zzzz-synod-fallback.conf'"),
 ])
 def test_removal_is_refused_while_the_node_answers_for_units(lab: Lab, obstacle: str,
                                                              complaint: str) -> None:

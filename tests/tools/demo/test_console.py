@@ -43,7 +43,7 @@ def test_a_promise_that_is_broken_ends_the_demo(console: Console, out: io.String
 def test_the_right_order_is_told_with_its_distance(console: Console, out: io.StringIO) -> None:
     console.order(gap(1000, 3500), "web before db")
 
-    assert "✓ web before db, by 2.5 ms" in out.getvalue()
+    assert "✓ web before db (gap: 2.5 ms)" in out.getvalue()
     assert console.scenario.gaps == [gap(1000, 3500)]
 
 
@@ -82,7 +82,7 @@ def test_what_happens_is_told_with_the_time_since_its_cause(console: Console, ou
                       since=1_000_000)
 
     lost, fenced, starting = [line.split() for line in out.getvalue().splitlines()[-3:]]
-    assert lost == ["+0.000", "s", "node2", "loses", "its", "power"]
+    assert lost == ["+0.000", "s", "node2", "loses", "power"]
     assert fenced[2:] == ["node2", "is", "fenced:", "a", "fence", "device", "confirmed", "it"]
     assert starting == ["+0.700", "s", "node3", "web.service", "starting"]
 

@@ -19,10 +19,10 @@ UNIT: Final = 22.0
 _LABEL_MAX: Final = 64
 _CHANGES: Final = {
     Change.POWER_LOST: ("power lost", "bad"),
-    Change.POWER_BACK: ("power back", "good"),
-    Change.OFF: ("off", "change"),
-    Change.LOST: ("counted as lost", "change"),
-    Change.FENCED: ("fenced: proved to be off", "change"),
+    Change.POWER_BACK: ("powered on", "good"),
+    Change.OFF: ("powered off", "change"),
+    Change.LOST: ("declared lost", "change"),
+    Change.FENCED: ("fenced: confirmed off", "change"),
     Change.ONLINE: ("online again", "good"),
 }
 
@@ -126,14 +126,14 @@ def changes(window: Window, found: Iterable[Mark]) -> list[Label]:
 
 def skips(window: Window, found: Iterable[Moment], names: dict[str, str]) -> list[Label]:
     """Return where systemd found that a unit is not to be started on the node."""
-    return [_tick(window.x(moment.usec), f"{names.get(moment.unit, moment.unit)} not started here", "change")
+    return [_tick(window.x(moment.usec), f"{names.get(moment.unit, moment.unit)} skipped here", "change")
             for moment in found if moment.step is Step.SKIPPED]
 
 
 def silences(window: Window, found: Iterable[Silence]) -> list[Label]:
     """Return how long there was no answer, as words above the stretch of time."""
     return [Label(left=window.x(silence.begin), right=window.x(silence.end), kind="alarm",
-                  words=f"no answer for {silence.seconds:.2f} s") for silence in found]
+                  words=f"no response for {silence.seconds:.2f} s") for silence in found]
 
 
 def units(window: Window, states: Sequence[Segment], labels: dict[str, str],
@@ -164,7 +164,7 @@ def requests(window: Window, requests: Iterable[Request], missed: Iterable[Silen
              radius: float) -> list[str]:
     """Draw the requests of the client outside, over the time without an answer."""
     elements = [svg.rect(window.x(silence.begin), y - 8, window.x(silence.end) - window.x(silence.begin), 16,
-                         "silence", f"no answer for {silence.seconds:.3f} s") for silence in missed]
+                         "silence", f"no response for {silence.seconds:.3f} s") for silence in missed]
     elements += [
         svg.circle(window.x(request.usec), y, radius, "answered" if request.is_answered else "refused")
         for request in requests

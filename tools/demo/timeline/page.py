@@ -2,7 +2,7 @@
 """Draws a recording as one SVG: the whole run on top, then each scenario on its own time scale.
 
 Each node has a lane with its commands, the states of its units, and the times when it was off. The last lane
-shows which requests of the outside client were answered. Yellow marks the evidence for an ordering.
+shows which requests of the outside client were answered. Yellow marks the gap between ordered events.
 """
 
 from collections.abc import Sequence
@@ -21,7 +21,9 @@ _DOT: Final = 2.2
 _SMALL_DOT: Final = 1.3
 _CAPTION: Final = 52.0
 _COLUMN: Final = (WIDTH - 80) / 2
-_TITLE: Final = "Synod: systemd's dependencies across three nodes"
+_TITLE: Final = "Synod: systemd dependencies across three nodes"
+_GUIDE: Final = ("The first chart shows the whole run of make demo; the others enlarge its numbered "
+                 "scenarios. Each node has a lane. The client lane shows HTTP requests to web.")
 
 
 def render(recording: Recording) -> str:
@@ -31,8 +33,9 @@ def render(recording: Recording) -> str:
     last = max((_window_of(recording, scenario).end for scenario in recording.scenarios), default=end)
     canvas = _Canvas(recording=recording, states=lanes.segments(recording.moments, last, recording.marks),
                      outages=lanes.outages(recording.marks, last))
-    page = [svg.text(MARGIN, 36, _TITLE, "title"), svg.text(MARGIN, 56, recording.subtitle, "quiet")]
-    elements, y = legend(MARGIN, 80)
+    page = [svg.text(MARGIN, 36, _TITLE, "title"), svg.text(MARGIN, 56, recording.subtitle, "quiet"),
+            svg.text(MARGIN, 56 + LINE, _GUIDE, "quiet")]
+    elements, y = legend(MARGIN, 80 + LINE)
     page += elements
     elements, y = canvas.overview(begin, max(end, begin + 1), y + 34)
     page += elements

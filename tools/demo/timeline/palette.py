@@ -42,10 +42,10 @@ DEFINITIONS: Final = ('<defs><pattern id="hatch" width="7" height="7" patternUni
                       'patternTransform="rotate(45)"><rect class="hatched" width="7" height="7"/>'
                       '<line class="hatch" x1="0" y1="0" x2="0" y2="7"/></pattern></defs>')
 
-_BARS: Final = (("passing", "starting or stopping"), ("db", "db active"), ("address", "address active"),
-                ("web", "web active"), ("failed", "failed"), ("off", "node is off"),
-                ("gap", "evidence for an order"), ("silence", "client without an answer"))
-_DOTS: Final = (("answered", "request answered"), ("refused", "not answered"))
+_BARS: Final = (("passing", "starting or stopping"), ("db", "db active"), ("address", "IP address active"),
+                ("web", "web active"), ("failed", "unit failed"), ("off", "node is off"),
+                ("gap", "gap between two ordered events"), ("silence", "HTTP outage"))
+_DOTS: Final = (("answered", "HTTP request answered"), ("refused", "HTTP request failed"))
 
 
 def legend(x: float, y: float) -> tuple[list[str], float]:

@@ -157,8 +157,8 @@ def test_a_power_loss_is_seen_in_the_lane_of_its_node() -> None:
     page = drawn(loss())
     found = texts(page)
 
-    assert {"power lost", "counted as lost", "fenced: proved to be off", "power back", "online again",
-            "web not started here", "no answer for 0.90 s"} <= set(found)
+    assert {"power lost", "declared lost", "fenced: confirmed off", "powered on", "online again",
+            "web skipped here", "no response for 0.90 s"} <= set(found)
     # The legend, the overview and both scenarios.
     assert classes(page, "rect").count("off") == 4
     assert classes(page, "rect").count("silence") == 3

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The demo's web service: answers every request with what a table in PostgreSQL holds at this moment.
+"""The demo's web service: answers every request with the current contents of a table in PostgreSQL.
 
-Where the database is comes from the environment that libpq reads. The service knows nothing of clusters: on
-SIGTERM it asks the database once more, which succeeds only if the database is stopped after it. See
-sd_notify(3).
+libpq reads the database's address from the environment. The service has no cluster support. On SIGTERM it
+queries the database once more, which succeeds only if the database is stopped after the service. It
+reports readiness as described in sd_notify(3).
 """
 
 import os
@@ -26,7 +26,7 @@ class Window(BaseHTTPRequestHandler):
         try:
             status, text = HTTPStatus.OK, "".join(f"{name}\t{count}\n" for name, count in stock())
         except psycopg2.Error as error:
-            status, text = HTTPStatus.SERVICE_UNAVAILABLE, f"no database: {error}\n"
+            status, text = HTTPStatus.SERVICE_UNAVAILABLE, f"database query failed: {error}\n"
         body = text.encode()
         self.send_response(status)
         self.send_header("Content-Type", "text/plain; charset=utf-8")
@@ -62,15 +62,15 @@ def main() -> int:
     """Serve until SIGTERM."""
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(0))
     try:
-        print(f"PostgreSQL on {os.environ.get('PGHOST')} answers: {len(stock())} items", flush=True)
+        print(f"Connected to PostgreSQL on {os.environ.get('PGHOST')}: {len(stock())} items", flush=True)
         with ThreadingHTTPServer(("", PORT), Window) as server:
             notify("READY=1")
             try:
                 server.serve_forever()
             finally:
-                print(f"last query before the end: {len(stock())} items", flush=True)
+                print(f"last query before exit: {len(stock())} items", flush=True)
     except psycopg2.Error as error:
-        print(f"PostgreSQL does not answer: {error}", file=sys.stderr)
+        print(f"Cannot query PostgreSQL: {error}", file=sys.stderr)
         return 1
     return 0
 
