@@ -47,7 +47,7 @@ def test_the_authority_carries_the_clusters_name_and_an_id_of_its_own() -> None:
 
 @pytest.mark.parametrize("name", ["", "a b", "a.b", "-a", "a-", "x" * 41, "é", "a\n"])
 def test_a_cluster_name_that_does_not_fit_is_refused_in_one_line(name: str) -> None:
-    with pytest.raises(UsageError, match="no name for a cluster") as caught:
+    with pytest.raises(UsageError, match="not a valid cluster name") as caught:
         create_authority(name)
     assert "\n" not in str(caught.value).replace(name, "")
 
@@ -72,7 +72,7 @@ def test_the_addresses_stand_beside_the_name() -> None:
 
 
 def test_another_name_than_expected_is_refused() -> None:
-    with pytest.raises(PeerError, match="that of 'node1', expected 'node2'"):
+    with pytest.raises(PeerError, match="is for 'node1', expected 'node2'"):
         verify_peer(CERTIFICATE, OURS.certificate_pem, expected=NodeName("node2"))
 
 
@@ -108,7 +108,7 @@ def test_a_node_cannot_issue_certificates() -> None:
 
 
 def test_the_authority_itself_is_no_node() -> None:
-    with pytest.raises(PeerError, match="not a node's"):
+    with pytest.raises(PeerError, match="not a node certificate"):
         verify_peer(OURS.certificate_pem, OURS.certificate_pem)
 
 
@@ -116,7 +116,7 @@ def test_the_authority_itself_is_no_node() -> None:
 def test_dates_count_only_when_a_time_is_given(days: int) -> None:
     at = NOW + datetime.timedelta(days=days)
     assert verify_peer(CERTIFICATE, OURS.certificate_pem) == "node1"
-    with pytest.raises(PeerError, match="the clock here says"):
+    with pytest.raises(PeerError, match="the local date is"):
         verify_peer(CERTIFICATE, OURS.certificate_pem, at=at)
 
 
@@ -163,7 +163,7 @@ def test_a_request_for_another_kind_of_key_is_refused() -> None:
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     name = load_certificate(CERTIFICATE).subject
     request = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, hashes.SHA256())
-    with pytest.raises(RefusedError, match="another kind of key"):
+    with pytest.raises(RefusedError, match="not for a P-256 key"):
         issue(OURS, NODE1, request.public_bytes(serialization.Encoding.PEM))
 
 

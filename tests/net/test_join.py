@@ -160,7 +160,7 @@ async def test_the_exit_status_travels_with_the_words(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize(
     ("changes", "words"),
-    [({"node": NodeName("../etc")}, "is no name for a node"), ({"port": 0}, "is no port number")],
+    [({"node": NodeName("../etc")}, "not a valid node name"), ({"port": 0}, "not a valid port")],
 )
 async def test_nonsense_is_refused_before_the_agent_is_asked(
     cluster: Cluster, changes: dict[str, object], words: str
@@ -177,7 +177,7 @@ async def test_a_token_of_another_cluster_is_called_that_and_not_told(cluster: C
     tokens = TokenStore()
     member = start_member(cluster, tokens)
     error = await failure(member, join_parameters(new_token(fingerprint(FOREIGN.certificate_pem))))
-    assert str(error).startswith("the token is for another cluster than 'prod' at 127.0.0.1 port")
+    assert str(error).startswith("the token is for another cluster, not for 'prod' at 127.0.0.1 port")
     assert isinstance(error, RefusedError)
     await member.log.has("refused 127.0.0.1: joining failed")
     assert tokens.asked == []
@@ -197,7 +197,7 @@ async def test_a_man_in_the_middle_hears_no_secret() -> None:
 
     async with await asyncio.start_server(impersonate, LOOPBACK, 0, ssl=theirs) as server:
         port = server.sockets[0].getsockname()[1]
-        with pytest.raises(RefusedError, match="does not prove that it belongs to 'prod'"):
+        with pytest.raises(RefusedError, match="cannot prove that it belongs to 'prod'"):
             await join(LOOPBACK, port, join_parameters(TokenStore().new_token()))
         await heard.until(lambda: len(heard.lines) == 1)
     assert heard.lines == ["heard b''"]
@@ -207,7 +207,7 @@ async def test_an_expired_certificate_is_explained_with_the_clock(cluster: Clust
     tokens = TokenStore()
     member = start_member(cluster, tokens)
     late = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
-    with pytest.raises(RefusedError, match="the clock here says 2100-01-01"):
+    with pytest.raises(RefusedError, match="the local date is 2100-01-01"):
         await join(LOOPBACK, member.pool.server.port, join_parameters(tokens.new_token()), now=late)
 
 
@@ -252,7 +252,7 @@ async def test_a_server_in_clear_is_no_synod_node(words: bytes) -> None:
 
 async def test_a_server_that_hangs_up_is_one_clear_line() -> None:
     async with stranger(b"") as port:
-        with pytest.raises(SynodError, match=r"127\.0\.0\.1 port \d+ hung up; check address and port"):
+        with pytest.raises(SynodError, match=r"127\.0\.0\.1 port \d+ closed the connection; check address"):
             await join(LOOPBACK, port, join_parameters(TokenStore().new_token()))
 
 
@@ -284,7 +284,7 @@ async def test_no_answer_after_the_secret_was_told_is_an_unknown_outcome(cluster
     member = start_member(cluster, tokens, JoinService(AUTHORITY.certificate_pem, think))
     error = await failure(member, join_parameters(tokens.new_token()))
     assert isinstance(error, IndefiniteError)
-    assert str(error).endswith("may have agreed; run the same command again")
+    assert str(error).endswith("may have added this node; repeat the command")
     await asked.has("asked")
     await member.log.has("refused 127.0.0.1: joining took too long")
 

@@ -111,7 +111,7 @@ async def test_a_half_open_connection_is_lost_by_both_sides(cluster: Cluster, is
     await a.log.has("connected b")
     begin = time.monotonic()
     wire.cut()
-    await (a.log.has("lost b: no sign of life") if is_caller else b.log.has("lost a: no sign of life"))
+    await (a.log.has("lost b: no heartbeat") if is_caller else b.log.has("lost a: no heartbeat"))
     assert 0.15 < time.monotonic() - begin < 1.0  # five intervals of 50 ms, and room for a busy machine
     wire.heal()
     await a.log.has("connected b", 2)
@@ -134,7 +134,7 @@ async def test_who_changes_the_pace_expects_it_of_its_peers(cluster: Cluster) ->
     assert (a.pool.connected, a.pool.heard(B)) == ((B,), heard)
     a.pool.heartbeat_usec = QUICK.heartbeat_usec
     a.pool._check()
-    await a.log.has("lost b: no sign of life")
+    await a.log.has("lost b: no heartbeat")
 
 
 async def test_a_heartbeat_that_is_nearly_due_goes_when_a_message_comes(
@@ -177,7 +177,7 @@ async def test_a_restarted_peer_is_lost_and_connected_again_whichever_side_it_is
         staying.knows(restarted)
         await staying.log.has(f"connected {name}")
         await restarted.pool.stop()
-        await staying.log.has(f"lost {name}: it closed the connection")
+        await staying.log.has(f"lost {name}: the peer closed the connection")
         again = one.add(name, identity=identity, port=port)
         again.knows(staying)
         await staying.log.has(f"connected {name}", 2)
@@ -198,7 +198,7 @@ async def test_a_newer_connection_replaces_one_that_is_half_open(cluster: Cluste
     again = cluster.add("a", identity=a_identity)
     again.knows(b)
     await b.log.has("connected a", 2)
-    assert b.log.lines == ["connected a", "lost a: a newer connection replaces it", "connected a"]
+    assert b.log.lines == ["connected a", "lost a: replaced by a newer connection", "connected a"]
 
 
 async def test_a_peer_that_does_not_read_is_reset_instead_of_missing_messages(cluster: Cluster) -> None:
@@ -216,7 +216,7 @@ async def test_a_peer_that_does_not_read_is_reset_instead_of_missing_messages(cl
         sent += 1
         assert sent < 200, "the queue has no limit"
         await asyncio.get_running_loop().run_in_executor(None, lambda: None)
-    assert a.log.lines[-1].startswith("lost b: it does not read")
+    assert a.log.lines[-1].startswith("lost b: the peer is not reading")
     assert a.pool.connected == ()
     wire.heal()
     await a.log.has("connected b", 2)
@@ -228,7 +228,7 @@ async def test_a_removed_node_is_cut_off_and_refused(cluster: Cluster) -> None:
     a, b = await cluster.pair()
     del cluster.members["b"]
     a.knows()
-    await a.log.has("lost b: it is not a peer any more")
+    await a.log.has("lost b: the node is no longer a peer")
     await a.log.has("refused 127.0.0.1: 'b' with this certificate is not a member")
     assert a.pool.connected == ()
     await b.log.has("lost a")
@@ -238,7 +238,7 @@ async def test_an_old_certificate_of_a_node_that_joined_again_is_refused(cluster
     a, b = await cluster.pair()
     cluster.members["b"] = fingerprint(new_identity("b").certificate_pem)
     a.knows(b)
-    await a.log.has("lost b: it is not a member any more")
+    await a.log.has("lost b: the node is no longer a member")
     await a.log.has("refused")
 
 
@@ -274,7 +274,8 @@ async def test_a_node_at_the_address_of_another_is_not_taken_for_it(cluster: Clu
     a, c = cluster.add("a"), cluster.add("c")
     cluster.members["b"] = "0" * 64
     a.pool.set_peers({B: c.address})
-    await asyncio.wait_for(until(lambda: a.pool.problem(B) == "it is 'c', expected 'b'"), WAIT_SEC)
+    expected = "the peer is 'c', expected 'b'"
+    await asyncio.wait_for(until(lambda: a.pool.problem(B) == expected), WAIT_SEC)
     assert a.pool.connected == ()
 
 
@@ -304,10 +305,10 @@ def nameless_context(*protocols: str) -> ssl.SSLContext:
 @pytest.mark.parametrize(
     ("protocols", "reason"),
     [
-        (["synod/1"], "it showed no certificate"),
-        ([], "it asked for no protocol spoken here"),
-        (["h2"], "it asked for no protocol spoken here"),
-        (["synod-join/1"], "it asked for no protocol spoken here"),
+        (["synod/1"], "the peer presented no certificate"),
+        ([], "the client requested no supported protocol"),
+        (["h2"], "the client requested no supported protocol"),
+        (["synod-join/1"], "the client requested no supported protocol"),
     ],
 )
 async def test_who_shows_no_certificate_is_refused_before_a_byte_is_read(
@@ -402,7 +403,7 @@ async def test_an_oversized_frame_ends_the_connection_before_it_is_buffered(clus
     await b.log.has("connected a")
     await a.log.has("connected b")
     a.pool.send(B, 1, bytes(1000))
-    await b.log.has("lost a: it broke the protocol: a frame of 1001 bytes, the limit is 1000")
+    await b.log.has("lost a: the peer violated the protocol: a frame of 1001 bytes, the limit is 1000")
     assert b.received == []
 
 
@@ -412,7 +413,7 @@ async def test_a_renewed_certificate_is_used_for_the_next_connection(cluster: Cl
     a.pool.replace_identity(renewed)
     cluster.members["a"] = fingerprint(renewed.certificate_pem)
     b.knows(a)
-    await b.log.has("lost a: it is not a member any more")
+    await b.log.has("lost a: the node is no longer a member")
     await b.log.has("connected a", 2)
     await a.log.has("connected b", 2)
 

@@ -60,5 +60,5 @@ def decode_gossip(data: bytes) -> tuple[Message, ...]:
     """Read a packet; raise MalformedError for anything else."""
     compound = _CODEC.decode(data)
     if not isinstance(compound, Compound):
-        raise MalformedError(f"a {type(compound).__name__} is no packet")
+        raise MalformedError(f"a {type(compound).__name__} is not a gossip packet")
     return compound.messages

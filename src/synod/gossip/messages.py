@@ -159,14 +159,14 @@ def is_attribute_name(text: str) -> bool:
 def problem_with(attributes: Attributes) -> str | None:
     """Return why a node may not have these attributes, or None."""
     if len(attributes) > ATTRIBUTES_MAX:
-        return f"a node has at most {ATTRIBUTES_MAX} attributes"
+        return f"a node may have at most {ATTRIBUTES_MAX} attributes"
     for name, value in attributes:
         if not is_attribute_name(name):
-            return f"{name[:ATTRIBUTE_NAME_LENGTH_MAX]!r} is no name of an attribute"
+            return f"{name[:ATTRIBUTE_NAME_LENGTH_MAX]!r} is not a valid attribute name"
         if not value.isprintable():
             return f"the value of '{name}' is not printable text on one line"
     if _attribute_bytes(attributes) > ATTRIBUTES_BYTES_MAX:
-        return f"the attributes of a node take at most {ATTRIBUTES_BYTES_MAX} bytes together"
+        return f"the attributes of a node may take at most {ATTRIBUTES_BYTES_MAX} bytes in total"
     return None
 
 

@@ -79,7 +79,7 @@ def create_authority(cluster_name: str, *, now: datetime.datetime | None = None)
     """Return the authority of a new cluster; raise UsageError for a name that does not fit."""
     if _CLUSTER_NAME.fullmatch(cluster_name) is None:
         raise UsageError(
-            f"'{cluster_name}' is no name for a cluster; "
+            f"'{cluster_name}' is not a valid cluster name; "
             f"use up to {CLUSTER_NAME_LENGTH_MAX} letters and digits, with '-' or '_' between them"
         )
     key_pem = create_key()
@@ -132,7 +132,7 @@ def issue(
 
 def load_certificate(data: bytes) -> x509.Certificate:
     """Read one certificate, PEM or DER; raise PeerError when it is none."""
-    with _reading(PeerError("not a certificate, or a damaged one")):
+    with _reading(PeerError("the data is not a valid certificate")):
         if data.startswith(b"-----"):
             return x509.load_pem_x509_certificate(data)
         return x509.load_der_x509_certificate(data)
@@ -153,7 +153,7 @@ def cluster_of(authority_certificate: bytes) -> Cluster:
     with _reading(PeerError("the certificate is damaged")):
         name, _, cluster_id = _common_name(load_certificate(authority_certificate)).rpartition(".")
     if _CLUSTER_NAME.fullmatch(name) is None or _CLUSTER_ID.fullmatch(cluster_id) is None:
-        raise PeerError("the certificate is no cluster authority's")
+        raise PeerError("the certificate does not belong to a cluster's authority")
     return Cluster(name=name, id=cluster_id)
 
 
@@ -177,7 +177,7 @@ def verify_peer(
     if not is_node_name(name):
         raise PeerError("the certificate does not name a node")
     if expected is not None and name != expected:
-        raise PeerError(f"the certificate is that of '{name}', expected '{expected}'")
+        raise PeerError(f"the certificate is for '{name}', expected '{expected}'")
     if at is not None:
         for one in (issuer, leaf):
             _check_dates(one, at)
@@ -224,14 +224,14 @@ def _check_usage(leaf: x509.Certificate) -> None:
     usage = _extension(leaf, x509.ExtendedKeyUsage)
     wanted = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
     if constraints is None or constraints.ca or usage is None or not all(oid in usage for oid in wanted):
-        raise PeerError("the certificate is not a node's")
+        raise PeerError("the certificate is not a node certificate")
 
 
 def _check_dates(certificate: x509.Certificate, at: datetime.datetime) -> None:
     begin, end = _dates(certificate)
     if not begin <= at.astimezone(datetime.UTC) <= end:
         raise PeerError(
-            f"the certificate is valid from {begin:%Y-%m-%d} to {end:%Y-%m-%d}, and the clock here says "
+            f"the certificate is valid from {begin:%Y-%m-%d} to {end:%Y-%m-%d}, but the local date is "
             f"{at:%Y-%m-%d}"
         )
 
@@ -259,7 +259,7 @@ def _requested_key(request_pem: bytes, node: NodeName) -> ec.EllipticCurvePublic
         is_signed = request.is_signature_valid
         key, subject = request.public_key(), request.subject
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise RefusedError(f"the certificate request of '{node}' is for another kind of key than P-256")
+        raise RefusedError(f"the certificate request of '{node}' is not for a P-256 key")
     if not is_signed or subject != _name(node):
         raise RefusedError(f"the certificate request of '{node}' does not prove its name and key")
     return key
@@ -303,7 +303,7 @@ def _name(common_name: str) -> x509.Name:
 def _common_name(certificate: x509.Certificate) -> str:
     attributes = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     if len(attributes) != 1:
-        raise PeerError("the certificate has no single name")
+        raise PeerError("the certificate does not have exactly one common name")
     return str(attributes[0].value)
 
 
@@ -318,7 +318,7 @@ def _private_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     with _reading(RefusedError("the private key cannot be read")):
         key = serialization.load_pem_private_key(pem, password=None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise RefusedError("the private key is of another kind than P-256")
+        raise RefusedError("the private key is not a P-256 key")
     return key
 
 

@@ -47,7 +47,7 @@ def read_file(path: Path, bytes_max: int) -> bytes:
         with path.open("rb") as file:
             data = file.read(bytes_max + 1)
     except FileNotFoundError:
-        raise NotConfiguredError(f"there is no '{path}'; run 'synodctl init' or 'synodctl join'") from None
+        raise NotConfiguredError(f"'{path}' is missing; run 'synodctl init' or 'synodctl join'") from None
     except OSError as error:
         raise StorageError(f"cannot read '{path}': {error.strerror}") from error
     if len(data) > bytes_max:

@@ -161,16 +161,16 @@ class JoinService:
             with contextlib.suppress(OSError):  # the node hangs up as soon as it has read the answer
                 await writer.wait_closed()
         except (MalformedError, EOFError) as error:
-            raise ConnectionAbortedError(f"it broke the protocol: {error}") from None
+            raise ConnectionAbortedError(f"the peer violated the protocol: {error}") from None
         finally:
             writer.transport.abort()
 
     async def _answer(self, request: object, caller: str) -> JoinReply:
         assert isinstance(request, JoinRequest)  # the codec knows nothing else
         if not is_node_name(request.node):
-            raise RefusedError(f"'{request.node:.80}' is no name for a node; use the host name, one label")
+            raise RefusedError(f"'{request.node:.80}' is not a valid node name; use the short host name")
         if not 1 <= request.port <= 0xFFFF:
-            raise RefusedError(f"{request.port} is no port number")
+            raise RefusedError(f"{request.port} is not a valid port number")
         return await self._authorize(dataclasses.replace(request, address=request.address or caller))
 
 
@@ -231,7 +231,7 @@ async def _call(
     except ssl.SSLError:
         raise _no_member(place) from None
     except OSError:  # also a member that has too many callers
-        raise SynodError(f"{place} hung up; check address and port, and try again") from None
+        raise SynodError(f"{place} closed the connection; check address and port, and try again") from None
     try:
         if writer.get_extra_info("ssl_object").selected_alpn_protocol() != ALPN_JOIN:
             raise _no_member(place)
@@ -261,7 +261,7 @@ def _check_cluster(
         raise _no_member(place) from None
     if not is_ours:
         raise RefusedError(
-            f"the token is for another cluster than '{cluster.name}' at {place}; "
+            f"the token is for another cluster, not for '{cluster.name}' at {place}; "
             "run 'synodctl token' on a node of the cluster to join"
         )
     try:
@@ -271,7 +271,7 @@ def _check_cluster(
             at=now or datetime.datetime.now(datetime.UTC),
         )
     except PeerError as error:
-        raise RefusedError(f"{place} does not prove that it belongs to '{cluster.name}': {error}") from None
+        raise RefusedError(f"{place} cannot prove that it belongs to '{cluster.name}': {error}") from None
 
 
 async def _ask(
@@ -281,7 +281,7 @@ async def _ask(
     timeout_usec: Usec,
     place: str,
 ) -> JoinReply | JoinRefusal:
-    unknown = IndefiniteError(f"{place} did not answer, but may have agreed; run the same command again")
+    unknown = IndefiniteError(f"{place} did not reply, but may have added this node; repeat the command")
     try:
         async with asyncio.timeout(timeout_usec / USEC_PER_SEC):
             writer.write(_frame(NODE_CODEC, request))
@@ -319,5 +319,5 @@ async def _read_frame(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
     length = frame_length(await reader.readexactly(HEADER_BYTES), bytes_max)
     frame = await reader.readexactly(length)
     if frame[0] != JOIN_KIND:
-        raise MalformedError(f"a frame of kind {frame[0]}")
+        raise MalformedError(f"unexpected frame kind {frame[0]}")
     return frame[1:]

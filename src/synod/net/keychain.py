@@ -63,7 +63,7 @@ def decode_keys(data: bytes) -> KeyRing:
     """Read a ring; raise MalformedError for anything else."""
     ring = _CODEC.decode(data)
     if not isinstance(ring, KeyRing):
-        raise MalformedError(f"a {type(ring).__name__} is no ring of keys")
+        raise MalformedError(f"a {type(ring).__name__} is not a key ring")
     return ring
 
 
@@ -155,6 +155,6 @@ def _age(ring: KeyRing) -> tuple[int, int]:
 def _keyring(ring: KeyRing, cluster: str) -> Keyring:
     """Return the keys as sealing wants them; raise ValueError for a ring that no node made."""
     if not 0 <= ring.generation < GENERATION_MAX:
-        raise ValueError(f"a ring of generation {ring.generation}")
+        raise ValueError(f"key ring generation {ring.generation} is out of range")
     keys = tuple(GossipKey(id=key.id, secret=key.secret) for key in ring.keys)
     return Keyring(label=cluster, keys=keys)

@@ -21,7 +21,7 @@ HEARTBEAT: Final = 0
 """Frame kind that never leaves this layer. The first one also says: I have accepted you."""
 
 
-SILENCE: Final = "no sign of life"
+SILENCE: Final = "no heartbeat"
 """How the reason of a loss begins when nothing came any more; any other shows a machine that lives."""
 
 
@@ -89,7 +89,7 @@ class PeerLink(asyncio.Protocol):
             return False
         waiting = self._transport.get_write_buffer_size()
         if waiting + len(frame) > self._settings.queue_bytes_max:
-            self.close(f"it does not read: {waiting} bytes are waiting")
+            self.close(f"the peer is not reading: {waiting} bytes are queued")
             return False
         self._sent = self._now()
         self._transport.write(frame)
@@ -141,7 +141,7 @@ class PeerLink(asyncio.Protocol):
         try:
             frames = self._decoder.feed(data)
         except MalformedError as error:
-            self.close(f"it broke the protocol: {error}")
+            self.close(f"the peer violated the protocol: {error}")
             return
         for kind, payload in frames:
             if self._is_closed:
@@ -154,7 +154,7 @@ class PeerLink(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Take the end of one direction for the end of both."""
-        self.close("it closed the connection")
+        self.close("the peer closed the connection")
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:

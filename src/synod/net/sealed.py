@@ -126,7 +126,7 @@ class Sealer:
     def __init__(self, keyring: Keyring, node: NodeName, session: bytes) -> None:
         """``session`` comes from ``new_session`` and is used for nothing else, ever."""
         if not is_node_name(node) or len(session) != SESSION_BYTES:
-            raise ValueError(f"a sealer has a node's name and {SESSION_BYTES} bytes of session")
+            raise ValueError(f"a sealer needs a node name and a session id of {SESSION_BYTES} bytes")
         self._node = node
         self._session = session
         self._sequence = 0

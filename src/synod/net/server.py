@@ -164,7 +164,7 @@ class StreamServer:
         address = plain_address(source[0])
         if not self.admission.admit(address):
             connection.close()
-            self._acceptor.refused(address, "too many connections have not proved who they are")
+            self._acceptor.refused(address, "too many unauthenticated connections")
             return
         connection.setblocking(False)
         task = loop.create_task(self._welcome(connection, address))
@@ -212,7 +212,7 @@ class StreamServer:
             return None
         if protocol == ALPN_JOIN and self._serve_join is not None:
             return _as_streams(transport)
-        raise PeerError("it asked for no protocol spoken here")
+        raise PeerError("the client requested no supported protocol")
 
 
 class _Inbound(asyncio.Protocol):

@@ -127,13 +127,13 @@ class StreamPool:
                 del self._dialers[name]
                 dialer.cancel()
             if name not in wanted and name in self._links:
-                self._links[name].close("it is not a peer any more")
+                self._links[name].close("the node is no longer a peer")
         for name, address in wanted.items():
             if name not in self._dialers:
                 self._dialers[name] = _Dialer(self, name, address)
         for link in (*self._links.values(), *self._unconfirmed):
             if not self._is_allowed(link.peer, link.certificate_fingerprint):
-                link.close("it is not a member any more")
+                link.close("the node is no longer a member")
 
     def replace_identity(self, identity: TlsIdentity) -> None:
         """Use a renewed certificate for connections to come; raise PeerError for a broken one."""
@@ -190,7 +190,7 @@ class StreamPool:
         self._unconfirmed.remove(link)
         older = self._links.get(link.peer)
         if older is not None:
-            older.close("a newer connection replaces it")
+            older.close("replaced by a newer connection")
         self._links[link.peer] = link
         self._events.on_connected(link.peer)
 
@@ -246,17 +246,17 @@ class StreamPool:
         """Identify whom this node has called; raise PeerError unless it is ``peer``."""
         stream = transport.get_extra_info("ssl_object")
         if stream.selected_alpn_protocol() != ALPN_PEER:
-            raise PeerError("it does not speak Synod's protocol")
+            raise PeerError("the peer does not use Synod's protocol")
         name, certificate_fingerprint = peer_of(stream, self._authority_pem)
         if name != peer:
-            raise PeerError(f"it is '{name}', expected '{peer}'")
+            raise PeerError(f"the peer is '{name}', expected '{peer}'")
         if not self._is_allowed(name, certificate_fingerprint):
             raise PeerError(f"'{name}' with this certificate is not a member")
         return self._open(peer, certificate_fingerprint, transport) if peer > self.node else None
 
     def _open(self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport) -> PeerLink:
         for other in [link for link in self._unconfirmed if link.peer == peer]:
-            other.close("a newer connection replaces it")
+            other.close("replaced by a newer connection")
         link = PeerLink(peer, certificate_fingerprint, transport, self, self.settings)
         self._unconfirmed.append(link)
         link.send(HEARTBEAT, b"")
@@ -366,4 +366,4 @@ class _Dialer:
         except PeerError as error:
             self.problem = str(error)
         else:
-            self.problem = "waiting for its connection"
+            self.problem = "waiting for the peer to connect"

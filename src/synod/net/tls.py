@@ -63,7 +63,7 @@ def peer_of(stream: ssl.SSLObject, authority_pem: bytes) -> tuple[NodeName, str]
     """Return the node at the other end, and its certificate's fingerprint; raise PeerError without proof."""
     certificate = stream.getpeercert(binary_form=True)
     if certificate is None:
-        raise PeerError("it showed no certificate")
+        raise PeerError("the peer presented no certificate")
     return verify_peer(certificate, authority_pem), fingerprint(certificate)
 
 
@@ -77,7 +77,7 @@ def _context(protocol: int, identity: TlsIdentity) -> ssl.SSLContext:
         context.load_verify_locations(cadata=single_pem(identity.authority_pem).decode())
         _load_chain(context, identity)
     except (ssl.SSLError, ValueError) as error:
-        raise PeerError(f"this node's key and certificates do not fit together: {error}") from None
+        raise PeerError(f"this node's key and certificates do not match: {error}") from None
     return context
 
 

@@ -70,7 +70,7 @@ def parse_token(text: str) -> Token:
     word = text.strip()
     match = _TOKEN.fullmatch(word.lower()) if len(word) <= _LENGTH_MAX else None
     if match is None:
-        raise UsageError("this is no join token; run 'synodctl token' on a member and copy the whole line")
+        raise UsageError("invalid join token; run 'synodctl token' on a member and copy the whole line")
     return Token(id=match[1], secret=match[2], fingerprint=match[3])
 
 

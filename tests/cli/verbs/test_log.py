@@ -18,7 +18,7 @@ from tests.paths import GOLDEN
 
 NOBODY = 65534
 GOLDEN_LOG = GOLDEN / "wal/format-2.wal"
-CURE = "'synodctl leave --force' there and 'synodctl remove' elsewhere, then let it join again\n"
+CURE = "'synodctl leave --force' on it and 'synodctl remove' on another node, then let it join again\n"
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def test_an_incomplete_last_write_is_no_damage(log: Path, synodctl: Synodctl) ->
 @pytest.mark.parametrize(("spoil", "reason"), [
     (Path.unlink, "is missing"),
     (lambda path: flip(path, -1), "it is damaged"),
-    (lambda path: path.write_text("hello"), "it is not a snapshot of Synod's log"),
+    (lambda path: path.write_text("hello"), "it is not a Synod snapshot"),
 ])  # fmt: skip
 def test_a_snapshot_that_does_not_fit_is_one_line(
     log: Path, synodctl: Synodctl, spoil: Callable[[Path], object], reason: str

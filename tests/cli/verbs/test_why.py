@@ -145,7 +145,7 @@ def test_only_the_agent_knows_whether_the_last_entry_counts(
     agent.answers(final(data={}))
     ran = synodctl("why", "db", "--at=-1s")
     assert (ran.status, ran.err) == (
-        5, "synodctl: the log here tells what was after entries 0 to 5, not 6\n")  # fmt: skip
+        5, "synodctl: the local log has the state at entries 0 to 5, not 6\n")  # fmt: skip
     for applied, blocked in ((5, ""), (6, "the node is drained")):
         agent.answers(final(data={"applied_index": applied}))
         found = json.loads(synodctl("why", "db", "--at=-1s", "--json=short").out)
@@ -160,7 +160,7 @@ def test_what_would_have_let_it_run(synodctl: Synodctl) -> None:
 
 
 @pytest.mark.parametrize(("when", "status", "said"), [
-    ("1999-01-01", 5, "is not kept any more: the log here goes back to 2000-01-01 00:00:00 UTC"),
+    ("1999-01-01", 5, "is not available: the local log only goes back to 2000-01-01 00:00:00 UTC"),
     ("1", 5, "after entry 1, no node of the cluster has an annotated unit 'db.service'"),
     ("yesterday", 2, "'yesterday' is no time"),
     ("-soon", 2, "'soon' is not a time span"),

@@ -158,7 +158,7 @@ def test_a_log_that_is_not_there_was_not_founded_here(alone: Alone) -> None:
     lost = Alone(is_new=False)
     (failure,) = lost.step(Tick())
     assert isinstance(failure, StorageFailed)
-    assert failure.reason.startswith("etcd has nothing under '/p/entries/': are its address and the prefix")
+    assert failure.reason.startswith("etcd has no keys under '/p/entries/': check that its address")
     alone.propose(1)
     later = Alone(alone.etcd, is_new=False)
     assert [type(effect) for effect in later.step(Tick())] == [QuorumRegained, Committed, RoleChanged]
@@ -197,9 +197,9 @@ def test_a_missed_write_of_the_leader_makes_it_read_everything_anew(alone: Alone
     ("harm", "reason"),
     [
         (txn(delete(KEYS.entries, KEYS.successor)), "of 1 batches 0 are there"),
-        (txn(delete(KEYS.entries, "/q")), "has forgotten entries under '/p/entries/'"),
-        (txn(put(KEYS.anchor, b"?")), "'/p/snapshot' in etcd is not understood"),
-        (txn(put(f"{KEYS.entries}x", b"?"), put(KEYS.newest)), "does a newer version run on another node?"),
+        (txn(delete(KEYS.entries, "/q")), "has lost entries under '/p/entries/'"),
+        (txn(put(KEYS.anchor, b"?")), "'/p/snapshot' in etcd cannot be decoded"),
+        (txn(put(f"{KEYS.entries}x", b"?"), put(KEYS.newest)), "another node may run a newer version"),
     ],
 )
 def test_what_is_not_what_was_written_ends_it_with_a_reason(alone: Alone, harm: Any, reason: str) -> None:
@@ -264,7 +264,7 @@ def test_a_snapshot_is_made_of_what_was_recalled(recording: Alone) -> None:
 
 @pytest.mark.parametrize(
     ("entries", "reason"),
-    [(1, "has forgotten entries under '/p/entries/'"), (3, "has another entry 3 under '/p/entries/'")],
+    [(1, "has lost entries under '/p/entries/'"), (3, "entry 3 under '/p/entries/' has changed")],
 )
 def test_an_etcd_that_went_back_is_found_out_after_a_restart_too(
     recording: Alone, entries: int, reason: str

@@ -42,8 +42,8 @@ def test_demote_undoes_promote_and_remove_undoes_add(before: Configuration, node
 
 
 @pytest.mark.parametrize(("operation", "node", "reason"), [
-    (Operation.ADD_LEARNER, "n1", "'n1' is a member already"),
-    (Operation.ADD_LEARNER, "n2", "'n2' is a member already"),
+    (Operation.ADD_LEARNER, "n1", "'n1' is already a member"),
+    (Operation.ADD_LEARNER, "n2", "'n2' is already a member"),
     (Operation.PROMOTE, "n1", "'n1' is not a learner"),
     (Operation.PROMOTE, "n3", "'n3' is not a learner"),
     (Operation.DEMOTE, "n2", "'n2' is not a voter"),
@@ -58,7 +58,7 @@ def test_refusals(operation: Operation, node: str, reason: str) -> None:
 
 def test_there_is_a_limit_to_voters() -> None:
     full = Configuration.of(voters=NAMES[:VOTERS_MAX], learners=NAMES[VOTERS_MAX:])
-    assert "9 voters already" in str(full.refusal(Operation.PROMOTE, NAMES[-1]))
+    assert "already 9 voters" in str(full.refusal(Operation.PROMOTE, NAMES[-1]))
 
 
 @pytest.mark.parametrize("configuration", [

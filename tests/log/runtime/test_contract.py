@@ -174,7 +174,7 @@ async def test_g5_nothing_is_lost_or_doubled_when_the_leader_crashes(cluster: Cl
 async def test_g6_a_change_of_members_has_its_place(cluster: Cluster) -> None:
     log, newcomer = cluster.log(await cluster.settled()), NodeName("node4")
     if not log.members.voters:
-        with pytest.raises(RefusedError, match="have no vote"):
+        with pytest.raises(RefusedError, match="the nodes do not vote"):
             await log.change(Operation.ADD_LEARNER, newcomer)
         return
     await log.append(b"before")

@@ -181,7 +181,7 @@ async def test_who_does_not_answer_one_question_is_waited_for_by_none() -> None:
         assert (await asker.ask("watch")).status is Outcome.DONE
         asker.gateway._avoid(silent, "no answer in time")
         end = await asyncio.wait_for(asker.answers.get(), WAIT_SEC)
-        assert (end.status, end.body["message"]) == (Outcome.UNKNOWN, "it hung up")
+        assert (end.status, end.body["message"]) == (Outcome.UNKNOWN, "the server closed the connection")
         await asker.gateway.stop()
 
 

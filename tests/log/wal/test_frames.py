@@ -51,14 +51,14 @@ def test_a_newer_format_is_named() -> None:
     with pytest.raises(FormatError, match="header is damaged"):
         decode_header(bytes(header))
     header[-4:] = zlib.crc32(header[:-4]).to_bytes(4)
-    with pytest.raises(FormatError, match="format 3, this program reads formats up to 2"):
+    with pytest.raises(FormatError, match="format 3, but this program reads formats up to 2"):
         decode_header(bytes(header))
 
 
 @pytest.mark.parametrize("identity", [Identity(cluster="x" * 256, node=MINE.node),
                                       Identity(cluster="x", node=NodeName("../n1"))])
 def test_an_impossible_identity_is_not_written(identity: Identity) -> None:
-    with pytest.raises(ValueError, match="not a cluster and node"):
+    with pytest.raises(ValueError, match="invalid cluster or node name"):
         encode_header(identity)
 
 
@@ -155,13 +155,13 @@ def test_a_frame_with_a_flipped_bit_is_damage_also_before_a_torn_one(offset: int
 def test_a_bad_frame_before_a_good_one_is_damage() -> None:
     bad = bytearray(WHOLE)
     bad[100:612] = bytes(512)
-    assert "a later one at" in str(damage_in(bytes(bad) + frame_of(2, write(2)), 50, 1))
+    assert "a valid frame follows at" in str(damage_in(bytes(bad) + frame_of(2, write(2)), 50, 1))
 
 
 def test_a_bad_frame_before_anything_is_damage() -> None:
     bad = bytearray(WHOLE)
     bad[100] ^= 1
-    assert "more follows" in str(damage_in(bytes(bad) + b"\0" * 600, 50, 1))
+    assert "more data follows" in str(damage_in(bytes(bad) + b"\0" * 600, 50, 1))
 
 
 def test_an_old_frame_inside_a_payload_is_no_later_frame() -> None:

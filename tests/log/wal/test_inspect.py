@@ -52,7 +52,7 @@ def test_dump_tells_all(log: Path) -> None:
         "  term 1, vote n2, committed 0, committed elsewhere 0",
         "  entry 2 of term 1: 7 bytes from n1 (boot, 2)",
         "  term 2, vote n2, committed 0, committed elsewhere 0",
-        "  cut from 2",
+        "  truncated from 2",
         "  entry 2 of term 2: 7 bytes from n1 (boot, 2)",
         f"4 bytes of an incomplete write at {log.stat().st_size - 4}",
     ]
@@ -115,7 +115,7 @@ def test_an_absent_log_is_one_line(tmp_path: Path) -> None:
 
 def test_what_is_no_file_is_refused_instead_of_waited_for(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(StorageError, match="is no regular file"):
+    with pytest.raises(StorageError, match="is not a regular file"):
         check(tmp_path / "pipe")
-    with pytest.raises(StorageError, match="is no regular file"):
+    with pytest.raises(StorageError, match="is not a regular file"):
         next(dump(tmp_path / "pipe"))

@@ -188,7 +188,7 @@ def test_a_damaged_snapshot_is_refused_in_one_line(saved: Path) -> None:
     whole = path.read_bytes()
     for broken in damaged(whole):
         path.write_bytes(broken)
-        with pytest.raises(LostError, match=r"^'[^\n]*log.snapshot' can not be used: [^\n]*join again$"):
+        with pytest.raises(LostError, match=r"^'[^\n]*log.snapshot' cannot be used: [^\n]*join again$"):
             Wal.open(saved, MINE)
     path.write_bytes(whole)
     assert recover(saved).snapshot == snapshot(3)
@@ -196,7 +196,7 @@ def test_a_damaged_snapshot_is_refused_in_one_line(saved: Path) -> None:
 
 def test_a_log_without_its_snapshot_is_refused(saved: Path) -> None:
     snapshots.snapshot_of(saved).unlink()
-    with pytest.raises(LostError, match=r"after entry 3, and '.*log.snapshot' is missing; .*join again"):
+    with pytest.raises(LostError, match=r"after entry 3, but '.*log.snapshot' is missing; .*join again"):
         Wal.open(saved, MINE)
 
 
@@ -206,7 +206,7 @@ def test_an_old_copy_of_the_snapshot_is_refused(saved: Path) -> None:
     with wal:
         save(wal, saved, snapshot(4, term=2))
     snapshots.snapshot_of(saved).write_bytes(old)
-    with pytest.raises(LostError, match=r"after entry 4, and .* ends with entry 3: one of them is"):
+    with pytest.raises(LostError, match=r"after entry 4, but .* ends with entry 3: one of the files is"):
         Wal.open(saved, MINE)
 
 

@@ -37,7 +37,7 @@ def test_what_was_written_anew_had_not_come(log: Path) -> None:
 def test_what_is_not_kept_is_not_told(log: Path) -> None:
     forget(log, Index(3), 50.0)
     assert [entry_at(log, moment, END) for moment in (20.0, 30.0)] == [3, 6]
-    with pytest.raises(NoSuchObjectError, match="any more: the log here goes back to 1970-01-01 00:00:20"):
+    with pytest.raises(NoSuchObjectError, match="the local log only goes back to 1970-01-01 00:00:20"):
         entry_at(log, 19.0, END)
     forget(log, Index(9), 60.0)
     assert entry_at(log, 60.0, Index(9)) == 9
@@ -56,5 +56,5 @@ def test_lines_that_are_lost_leave_a_gap(log: Path) -> None:
 def test_a_disk_that_takes_nothing_costs_only_the_answer(tmp_path: Path) -> None:
     note(tmp_path / "absent/log", [write(1)], 1.0)
     forget(tmp_path / "absent/log", Index(1), 1.0)
-    with pytest.raises(NoSuchObjectError, match="has no times"):
+    with pytest.raises(NoSuchObjectError, match="has no time stamps"):
         entry_at(tmp_path / "absent/log", 1.0, END)

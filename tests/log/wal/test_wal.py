@@ -135,7 +135,7 @@ def test_a_flipped_bit_anywhere_is_refused_with_file_and_offset(tmp_path: Path, 
     bit = data.draw(st.integers(0, len(whole) * 8 - 1))
     whole[bit // 8] ^= 1 << bit % 8
     path.write_bytes(whole)
-    with pytest.raises(LostError, match=r"log' (is damaged at offset \d+|can not be used)"):
+    with pytest.raises(LostError, match=r"log' (is damaged at offset \d+|cannot be used)"):
         Wal.open(path, MINE)
     assert path.read_bytes() == whole
 
@@ -155,7 +155,7 @@ def test_missing_bytes_in_the_middle_are_refused(tmp_path: Path, data: st.DataOb
 @pytest.mark.parametrize(("items", "reason"), [
     ([write(2)], "entry 2 of term 1 follows entry 0"),
     ([write(1, term=2), write(2, term=1)], "term 1 follows term 2"),
-    ([write(1), write(2, cut=5)], "a log from 1 to 1 is cut at 5"),
+    ([write(1), write(2, cut=5)], "truncation at 5 is outside entries 1 to 1"),
 ])
 def test_writes_that_contradict_are_refused(tmp_path: Path, items: list[Persist], reason: str) -> None:
     frames = [encode_frame(number, [encode_writes(item)]) for number, item in enumerate(items, 1)]
@@ -183,7 +183,7 @@ def test_a_frame_that_occurs_twice_is_refused(tmp_path: Path) -> None:
 @pytest.mark.parametrize("content", [b"", b"SYNOD", b"#!/bin/sh\n" * 100])
 def test_another_file_is_refused(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "log").write_bytes(content)
-    with pytest.raises(LostError, match="not a log of Synod"):
+    with pytest.raises(LostError, match="not a Synod log"):
         Wal.open(tmp_path / "log", MINE)
 
 

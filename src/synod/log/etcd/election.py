@@ -115,7 +115,7 @@ class Election:
         try:
             holder = decode_value(Holder, key.value)
         except MalformedError as error:
-            return state.fail(f"'{key.key}' in etcd is not understood: {error}")
+            return state.fail(f"'{key.key}' in etcd cannot be decoded: {error}")
         grace = MARK_USEC * (100 + DRIFT_PERCENT) // 100
         self.confirmed_at = min(state.now, Usec(self._heard_at + grace))
         self._holder, self.created, self.taken_at = holder, key.created, state.now

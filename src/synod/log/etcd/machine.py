@@ -213,7 +213,7 @@ class EtcdLog:
         """Answer whoever waits for an answer."""
         effects, reason = (
             self._state.effects,
-            self._state.damage or "etcd keeps this log: its nodes have no vote",
+            self._state.damage or "the log is kept in etcd, so the nodes do not vote",
         )
         match event:
             case Propose(req=req):

@@ -28,7 +28,7 @@ from synod.log.protocol.snapshot import decode_snapshot
 
 _NOTHING: Final = Anchor(revision=0, batches=0, index=Index(0), base=Term(0))
 _LOSS: Final = (
-    "was it restored from a backup, or were its keys deleted? synod.conf(5), LOG IN ETCD, says how to go on"
+    "it may have been restored from a backup, or its keys deleted; see LOG IN ETCD in synod.conf(5)"
 )
 
 
@@ -112,7 +112,7 @@ class Reader:
         try:
             anchor = decode_value(Anchor, pairs[keys.anchor].value) if keys.anchor in pairs else _NOTHING
         except MalformedError as error:
-            return self._state.fail(f"'{keys.anchor}' in etcd is not understood: {error}")
+            return self._state.fail(f"'{keys.anchor}' in etcd cannot be decoded: {error}")
         full_read = _FullRead(
             revision=response.revision,
             anchor=anchor,
@@ -121,8 +121,8 @@ class Reader:
             marks=marks,
         )
         if not (full_read.batches or anchor.index or self.batches or self._may_be_empty):
-            text = "are its address and the prefix the same as on the other nodes, and has it all its data?"
-            return self._state.fail(f"etcd has nothing under '{keys.entries}': {text}")
+            text = "check that its address and the prefix match the other nodes, and that it lost no data"
+            return self._state.fail(f"etcd has no keys under '{keys.entries}': {text}")
         if full_read.revision < self.revision or full_read.batches < self.batches:
             return self._fail_forgotten()
 
@@ -153,7 +153,7 @@ class Reader:
 
     def _fail_forgotten(self) -> None:
         entries = self._state.keys.entries
-        self._state.fail(f"etcd has forgotten entries under '{entries}' that it had: {_LOSS}")
+        self._state.fail(f"etcd has lost entries under '{entries}': {_LOSS}")
 
     def _take(self, full_read: _FullRead) -> None:
         if not self.revision:
@@ -163,7 +163,7 @@ class Reader:
         anchor, by_age = full_read.anchor, sorted(full_read.entries, key=lambda pair: pair.modified)
         entries = [pair for pair in by_age if pair.modified > anchor.revision]
         if anchor.batches + len(entries) != full_read.batches:
-            count = f"of {full_read.batches - anchor.batches} batches {len(entries)} are there"
+            count = f"found {len(entries)} of {full_read.batches - anchor.batches} batches"
             return self._state.fail(
                 f"entries are missing in etcd under '{self._state.keys.entries}': {count}"
             )
@@ -244,7 +244,7 @@ class Reader:
         try:
             batch = decode_value(Batch, pair.value)
         except MalformedError as error:
-            text = f"is not understood; does a newer version run on another node? ({error})"
+            text = f"cannot be decoded ({error}); another node may run a newer version of Synod"
             self._state.fail(f"'{pair.key}' in etcd {text}")
             return False
         self.batches += 1
@@ -270,7 +270,7 @@ class Reader:
         """Tell the host of an entry that its disk did not have; return False if that contradicts it."""
         if self._cache.contradicts(entry):
             entries = self._state.keys.entries
-            self._state.fail(f"etcd has another entry {entry.index} under '{entries}' than it had: {_LOSS}")
+            self._state.fail(f"entry {entry.index} under '{entries}' has changed in etcd: {_LOSS}")
             return False
         if entry.index > self._cache.index:
             self._cache.add(entry)

@@ -93,14 +93,14 @@ def _pair(record: Mapping[str, object]) -> Pair:
 def _record(record: Mapping[str, object], name: str) -> Mapping[str, object]:
     found = record.get(name, {})
     if not isinstance(found, dict):
-        raise MalformedError(f"'{name}' is no object")
+        raise MalformedError(f"'{name}' is not an object")
     return cast("Mapping[str, object]", found)
 
 
 def _records(record: Mapping[str, object], name: str) -> list[Mapping[str, object]]:
     found = record.get(name, [])
     if not isinstance(found, list) or len(found) > PAIRS_MAX or not all(type(one) is dict for one in found):
-        raise MalformedError(f"'{name}' is no list of objects")
+        raise MalformedError(f"'{name}' is not a list of objects")
     return found
 
 
@@ -117,7 +117,7 @@ def _number(record: Mapping[str, object], name: str) -> int:
         number = int(found)
         if number < _COUNT_MAX:
             return number
-    raise MalformedError(f"'{name}' is no number")
+    raise MalformedError(f"'{name}' is not a number")
 
 
 def _bytes(record: Mapping[str, object], name: str) -> bytes:

@@ -81,4 +81,4 @@ def _read(event: Answered) -> Response | RequestFailure:
     try:
         return parse_response(event.body)
     except MalformedError as error:
-        return RequestFailure(reason=f"etcd's answer is not understood: {error}", is_definite=False)
+        return RequestFailure(reason=f"etcd's response cannot be parsed: {error}", is_definite=False)

@@ -54,11 +54,11 @@ class Writer:
 
     def _refusal(self, event: Propose, *, quorate: bool) -> str:
         if not event.req.is_valid:
-            return f"the request id {event.req} is not within its limits"
+            return f"the request id {event.req} is out of range"
         if len(event.payload) > PAYLOAD_BYTES_MAX:
-            return f"the payload has {len(event.payload)} bytes, at most {PAYLOAD_BYTES_MAX} are possible"
+            return f"the payload has {len(event.payload)} bytes, the limit is {PAYLOAD_BYTES_MAX}"
         if len(self._open) >= PENDING_PROPOSALS_MAX:
-            return "too many proposals of this node are open; try again later"
+            return "this node has too many pending proposals; try again later"
         return "" if quorate else "etcd does not answer"
 
     def _write(self) -> None:
@@ -103,7 +103,7 @@ class Writer:
                     self._open.pop(req, None)
                 case Install():
                     waiting = [one.req for one in self._waiting]
-                    reason = "a snapshot has taken the place of the entries, perhaps of this one"
+                    reason = "a snapshot was installed, which may or may not include the proposal"
                     sent = [req for req in self._open if req not in waiting]
                     self._give_up(sent, RequestFailure(reason=reason, is_definite=False))
 

@@ -55,11 +55,11 @@ class Configuration:
         """Return why the change is impossible, or None."""
         match operation:
             case Operation.ADD_LEARNER if node in self.members:
-                return f"'{node}' is a member already"
+                return f"'{node}' is already a member"
             case Operation.PROMOTE if node not in self.learners:
                 return f"'{node}' is not a learner"
             case Operation.PROMOTE if len(self.voters) >= VOTERS_MAX:
-                return f"there are {VOTERS_MAX} voters already; demote one first"
+                return f"there are already {VOTERS_MAX} voters; demote a voter first"
             case Operation.DEMOTE if node not in self.voters:
                 return f"'{node}' is not a voter"
             case Operation.REMOVE if node not in self.members:

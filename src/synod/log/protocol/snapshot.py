@@ -87,6 +87,6 @@ def decode_snapshot(data: bytes) -> Snapshot:
     assert isinstance(head, _Head)
     configuration = Configuration(voters=head.voters, learners=head.learners)
     if not (0 < head.index < COUNT_MAX and 0 < head.term < COUNT_MAX and configuration.is_valid):
-        raise MalformedError(f"entry {head.index} of term {head.term} ends no snapshot")
+        raise MalformedError(f"its header is invalid (entry {head.index}, term {head.term})")
     return Snapshot(index=head.index, term=head.term, configuration=configuration, requests=head.requests,
                     state=data[end:])

@@ -44,7 +44,7 @@ class Stored:
         if cut is not None:
             base, last = self.base[0], self.last[0]
             if not base < cut <= last + 1:
-                raise ValueError(f"a log from {base + 1} to {last} is cut at {cut}")
+                raise ValueError(f"truncation at {cut} is outside entries {base + 1} to {last}")
             del self.entries[cut - base - 1:]
         for entry in persist.entries:
             index, term = self.last

@@ -46,7 +46,7 @@ class Clients:
                 case Committed(req=req):
                     self._pending.pop(req, None)
                 case Install():
-                    self._leave_open("a snapshot has taken the place of the entries, perhaps of this one")
+                    self._leave_open("a snapshot was installed, which may or may not include the proposal")
         self._state.effects.extend(self._readers.ready(self._state.commit))
 
     def lose_leader(self) -> None:
@@ -95,11 +95,11 @@ class Clients:
 
     def _refusal(self, event: Propose, leading: Leadership | None) -> str | None:
         if not event.req.is_valid:
-            return f"the request id {event.req} is not within its limits"
+            return f"the request id {event.req} is out of range"
         if len(event.payload) > PAYLOAD_BYTES_MAX:
-            return f"the payload has {len(event.payload)} bytes, at most {PAYLOAD_BYTES_MAX} are possible"
+            return f"the payload has {len(event.payload)} bytes, the limit is {PAYLOAD_BYTES_MAX}"
         if len(self._pending) >= PENDING_PROPOSALS_MAX:
-            return "too many proposals of this node are open; try again later"
+            return "this node has too many pending proposals; try again later"
         if leading is not None:
             return leading.refusal(len(event.payload))
         return None if self._state.leader is not None else "no leader is known"

@@ -148,10 +148,10 @@ class Leadership:
         """Return why a payload of ``size`` bytes is not taken now, or None."""
         state = self._state
         if self._transfer is not None:
-            return f"leadership is being handed to '{self._transfer[0]}'; try again"
+            return f"leadership is being transferred to '{self._transfer[0]}'; try again"
         if (state.log.last_index - state.commit >= UNCOMMITTED_ENTRIES_MAX
                 or self._open_bytes + size > UNCOMMITTED_BYTES_MAX):
-            return "too many proposals wait for a majority; try again later"
+            return "too many proposals are waiting for a majority; try again later"
         return None
 
     def propose(self, req: ReqId, payload: bytes) -> None:
@@ -173,9 +173,9 @@ class Leadership:
         if state.commit < self._first_index:
             return "the leader is new and has not committed anything yet; try again"
         if state.views.changed_at > state.commit:
-            return "another membership change is under way; try again"
+            return "another membership change is in progress; try again"
         if self._transfer is not None:
-            return f"leadership is being handed to '{self._transfer[0]}'; try again"
+            return f"leadership is being transferred to '{self._transfer[0]}'; try again"
         reason = state.views.current.refusal(operation, node)
         if reason is None:
             self._append(configuration=state.views.current.changed(operation, node))
@@ -193,7 +193,7 @@ class Leadership:
         """Begin to hand over, or return why not."""
         state = self._state
         if self._transfer is not None:
-            return f"leadership is being handed to '{self._transfer[0]}'"
+            return f"leadership is being transferred to '{self._transfer[0]}'"
         if to == state.name:
             return f"'{to}' is the leader"
         if to not in state.voters:

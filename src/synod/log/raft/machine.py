@@ -260,7 +260,7 @@ class Raft:
         state, reason = self._state, "this node is not the leader"
         match event:
             case Propose() if self._has_failed:
-                self._clients.refuse(event.req, "this node can not write its log")
+                self._clients.refuse(event.req, "this node cannot write its log")
             case Propose():
                 self._clients.propose(event, self._leading)
             case ReadIndexRequest() if self._has_failed:

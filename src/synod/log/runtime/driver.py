@@ -86,7 +86,7 @@ class PendingRequests(Generic[KeyT, AnswerT]):
     async def ask(self, key: KeyT, put: Callable[[], None], timeout_usec: Usec) -> AnswerT:
         """Put a question and wait for its answer."""
         if key in self._open:
-            raise UsageError(f"somebody waits for {key} already")
+            raise UsageError(f"a request for {key} is already pending")
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[AnswerT] = loop.create_future()
         self._open[key], self._due[key] = answer, loop.time() + timeout_usec / USEC_PER_SEC
@@ -223,7 +223,7 @@ class Driver:
         self._check_storage()
         payload = pack(payloads)
         if len(payload) > PAYLOAD_BYTES_MAX:
-            raise TooLargeError(f"{len(payload)} bytes; an entry has at most {PAYLOAD_BYTES_MAX}")
+            raise TooLargeError(f"the entry has {len(payload)} bytes, the limit is {PAYLOAD_BYTES_MAX}")
         if req is not None:
             if req.boot == self._boot and self._numbers.is_forgotten(req.seq):
                 raise OutcomeUnknownError("it is no longer known whether the payload was committed", req)
@@ -252,7 +252,7 @@ class Driver:
     def snapshot(self, at: Position, state: bytes) -> None:
         """Replace everything up to and with ``at`` by the state that results from it."""
         if not 0 < at.index <= self._core.commit_index:
-            raise UsageError(f"nothing was delivered at {at.index} that a snapshot could replace")
+            raise UsageError(f"cannot take a snapshot at entry {at.index}: it has not been delivered")
         self._history.begin_with(Install(index=at.index, term=at.epoch, state=state))
         self._feed(Compact(index=at.index, state=state))
 
@@ -281,7 +281,7 @@ class Driver:
 
     def _check_storage(self) -> None:
         if self._has_failed:
-            raise StorageError(f"the log of '{self._name}' cannot be written any more; its journal says why")
+            raise StorageError(f"the log of '{self._name}' can no longer be written; see its journal")
 
     def _feed(self, event: Event) -> None:
         """Let the core digest an event together with whatever comes in the same turn of the loop."""
@@ -302,7 +302,7 @@ class Driver:
             case ReadReady(token=token, index=index):
                 self._barriers.answer(token, max(self._last, Position(index, 0, self._core.term)))
             case ReadFailed(token=token):
-                self._barriers.refuse(token, NotQuorateError("no leader has confirmed that it leads"))
+                self._barriers.refuse(token, NotQuorateError("no leader has confirmed its leadership"))
             case ProposalRejected(req=req, reason=reason, definite=definite):
                 error = self._refusal(reason) if definite else OutcomeUnknownError(reason, req)
                 self._appends.refuse(req, error)
@@ -369,7 +369,7 @@ def _late_barrier(_: int) -> SynodError:
 
 
 def _late_change(change: Change) -> SynodError:
-    return IndefiniteError(f"timed out; '{change[1]}' may or may not have changed: {change[0].value}")
+    return IndefiniteError(f"timed out; '{change[0].value} {change[1]}' may or may not be committed")
 
 
 def _late_transfer(to: NodeName) -> SynodError:

@@ -133,7 +133,7 @@ class RaftExecutor:
         self._feed(SnapshotPersisted(index=index))
 
     def _failed(self, seq: int, reason: str) -> None:
-        _logger.error("The log cannot be written, this member votes no more: %s", reason)
+        _logger.error("Failed to write the log, this member no longer votes: %s", reason)
         self._feed(PersistFailed(seq=seq))
 
     def _is_allowed(self, name: NodeName, fingerprint: str) -> bool:
@@ -150,7 +150,7 @@ class RaftExecutor:
         try:
             message = decode_message(data)
         except MalformedError as error:
-            _logger.warning("Message of '%s' not understood, ignoring: %s", peer, error)
+            _logger.warning("Failed to decode a message from '%s', ignoring: %s", peer, error)
             return
         if kind == MESSAGE_KIND:
             self._feed(Receive(peer=peer, message=message))
@@ -166,7 +166,7 @@ class RaftExecutor:
 
     def on_refused(self, address: str, reason: str) -> None:
         """Log who was turned away."""
-        _logger.warning("Turned away %s: %s", address, reason)
+        _logger.warning("Refused a connection from %s: %s", address, reason)
 
 
 def open_log(

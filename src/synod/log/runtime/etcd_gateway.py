@@ -318,9 +318,9 @@ def _judge(response: Response) -> tuple[Outcome, Mapping[str, object]]:
     try:
         body = json.loads(response.body)
     except ValueError:
-        return Outcome.UNKNOWN, {"message": f"HTTP status {response.status} without an answer"}
+        return Outcome.UNKNOWN, {"message": f"HTTP status {response.status} without a JSON body"}
     if not isinstance(body, dict):
-        return Outcome.UNKNOWN, {"message": "an answer that is no object"}
+        return Outcome.UNKNOWN, {"message": "the response is not a JSON object"}
     error = body.get("error")
     if error is None and response.status == HTTPStatus.OK:
         result = body.get("result", body)

@@ -71,7 +71,7 @@ class HttpConnection:
             async for chunk in self._chunks():
                 whole += chunk
                 if len(whole) > self._bytes_max:
-                    raise ConnectionAbortedError(f"an answer has more than {self._bytes_max} bytes")
+                    raise ConnectionAbortedError(f"a response has more than {self._bytes_max} bytes")
             if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
                 self._http.start_next_cycle()
                 self.is_reusable = True
@@ -96,8 +96,8 @@ class HttpConnection:
             yield
         except h11.ProtocolError as error:
             if self._http.trailing_data[1]:
-                raise ConnectionResetError("it hung up") from None
-            raise ConnectionAbortedError(f"it does not speak HTTP/1.1 as expected: {error}") from None
+                raise ConnectionResetError("the server closed the connection") from None
+            raise ConnectionAbortedError(f"the response is not valid HTTP/1.1: {error}") from None
 
     async def _begin(self, path: str, body: bytes) -> int:
         """Send a request and return the status of its response."""
@@ -119,5 +119,5 @@ class HttpConnection:
         while (event := self._http.next_event()) is h11.NEED_DATA:
             self._http.receive_data(await self._reader.read(_READ_BYTES))
         if isinstance(event, h11.ConnectionClosed):
-            raise ConnectionResetError("it hung up")
+            raise ConnectionResetError("the server closed the connection")
         return event

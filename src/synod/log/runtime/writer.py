@@ -87,7 +87,7 @@ class LogWriter:
 
     def _write(self, writes: list[Persist]) -> None:
         # An error that nobody expects ends this thread: that must not look like a disk that takes its time.
-        problem = f"writing '{self._path}' ended in an error of the program; its traceback is in the journal"
+        problem = f"writing '{self._path}' failed with an internal error; the traceback is in the journal"
         try:
             with self._lock:
                 self._wal.append(writes)

@@ -86,20 +86,20 @@ def decode_header(data: bytes) -> tuple[Identity, tuple[Index, Term], int]:
 
     Raises FormatError.
     """
-    version, identity, facts, end = decode_head(_MAGIC, FORMAT, data, "a log of Synod")
+    version, identity, facts, end = decode_head(_MAGIC, FORMAT, data, "a Synod log")
     match facts:
         case () if version == 1:
             return identity, BEGINNING, end
         case (int(index), int(term)) if _is_count(index, term):
             return identity, (Index(index), Term(term)), end
-    raise FormatError("its header names no entry to begin after")
+    raise FormatError("its header has no valid base index and term")
 
 
 def encode_head(magic: bytes, version: int, identity: Identity, facts: Sequence[int] = ()) -> bytes:
     """Return the first bytes of a file that belongs to a node."""
     body: bytes = msgpack.packb([identity.cluster, identity.node, *facts])
     if len(identity.cluster.encode()) > 255 or not is_node_name(identity.node):
-        raise ValueError(f"not a cluster and node: {identity}")
+        raise ValueError(f"invalid cluster or node name: {identity}")
     head = _HEADER.pack(magic, version, len(body)) + body
     return head + _CRC.pack(zlib.crc32(head))
 
@@ -116,11 +116,11 @@ def decode_head(magic: bytes, newest: int, data: bytes,
     # The CRC comes first, so that a damaged format number is not mistaken for a newer format. Every future
     # format must therefore keep the positions of the header's length and CRC.
     if not 1 <= version <= newest:
-        raise UnknownFormatError(f"it has format {version}, this program reads formats up to {newest}")
+        raise UnknownFormatError(f"it has format {version}, but this program reads formats up to {newest}")
     match _unpack(data[_HEADER.size:end]):
         case (str(cluster), str(node), *facts) if is_node_name(node):
             return version, Identity(cluster=cluster, node=NodeName(node)), tuple(facts), end + _CRC.size
-    raise FormatError("its header names no cluster and node")
+    raise FormatError("its header has no valid cluster and node name")
 
 
 def encode_writes(persist: Persist) -> bytes:
@@ -159,7 +159,7 @@ def decode_frame(head: bytes, body: bytes) -> Frame | None:
         raise FormatError(f"a frame has the unknown kind {kind}")
     content = _unpack(body)
     if not isinstance(content, tuple):
-        raise FormatError("a frame holds no list")
+        raise FormatError("the body of a frame is not a list")
     return Frame(number=number, writes=tuple(_persist_in(item) for item in content))
 
 
@@ -172,7 +172,7 @@ def damage_in(tail: bytes, offset: int, number: int) -> str | None:
     """
     later = _find_frame(tail, number + 1)
     if later is not None:
-        return f"the frame there is bad, and a later one at {offset + later} is good"
+        return f"the frame is corrupt, and a valid frame follows at offset {offset + later}"
     if len(tail) < _FRAME.size:
         return None
     marker, length, crc, kind, found = _FRAME.unpack_from(tail)
@@ -180,15 +180,15 @@ def damage_in(tail: bytes, offset: int, number: int) -> str | None:
     # Its first bytes may be all that it had in a sector, which then is the one that was not written.
     is_begun = any(tail[:_SECTOR_BYTES - offset % _SECTOR_BYTES])
     if crc == _checksum(number, _KIND_WRITES, body):
-        return "the header of the last frame is bad" if is_begun else None
+        return "the header of the last frame is corrupt" if is_begun else None
     if is_begun and _is_whole_but_for_a_bit(tail, number):
-        return "the header there is bad, and the frame was whole"
+        return "the header of a complete frame is corrupt"
     if marker == _MARKER and found == number and kind == _KIND_WRITES:
         if length < len(body):
-            return "the frame there is bad, and more follows"
+            return "the frame is corrupt, and more data follows"
         if length > len(body):
             return None
-    return None if _lacks_sector(tail, offset) else "the last frame is bad, and not for being incomplete"
+    return None if _lacks_sector(tail, offset) else "the last frame is corrupt, not just incomplete"
 
 
 def _is_whole_but_for_a_bit(tail: bytes, number: int) -> bool:
@@ -236,7 +236,7 @@ def _unpack(data: bytes) -> object:
     try:
         content: object = msgpack.unpackb(data, use_list=False, raw=False, strict_map_key=True)
     except (ValueError, msgpack.exceptions.UnpackException) as error:
-        raise FormatError(f"it holds something undecodable: {error}") from error
+        raise FormatError(f"it contains data that cannot be decoded: {error}") from error
     return content
 
 

@@ -103,7 +103,7 @@ def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
     if isinstance(when, float) and agreed:
         until = min(until, last)  # what the cluster has not agreed on by now it had not then
     if not first <= until <= last:
-        raise NoSuchObjectError(f"the log here tells what was after entries {first} to {last}, not {until}")
+        raise NoSuchObjectError(f"the local log has the state at entries {first} to {last}, not {until}")
     state, delivery = ClusterState() if snapshot is None else _state(path, snapshot), Delivery(snapshot)
     for entry in stored.entries:
         effect = delivery.deliver(entry) if first < entry.index <= until else None
@@ -116,7 +116,7 @@ def _command(log: Path, entry: Committed) -> Command:
     try:
         return decode_command(entry.payload)
     except MalformedError as error:
-        text = f"entry {entry.index} in '{log}' cannot be read: {error}; was a newer Synod here?"
+        text = f"entry {entry.index} in '{log}' cannot be read: {error}; a newer Synod may have written it"
         raise StorageError(text) from error
 
 
@@ -145,7 +145,7 @@ def _describe(write: Persist) -> Iterator[Fact]:
                    f"committed elsewhere {hard.horizon}",
                    {"term": hard.term, "vote": hard.vote, "committed": hard.commit, "horizon": hard.horizon})
     if write.truncate_from is not None:
-        yield Fact(f"  cut from {write.truncate_from}", {"cut_from": write.truncate_from})
+        yield Fact(f"  truncated from {write.truncate_from}", {"cut_from": write.truncate_from})
     for entry in write.entries:
         text, data = _content(entry)
         yield Fact(f"  entry {entry.index} of term {entry.term}: {text}",
@@ -178,7 +178,7 @@ def _state(log: Path, snapshot: Snapshot) -> ClusterState:
 def _opened(path: Path) -> BinaryIO:
     try:
         if not path.is_file() and path.exists():
-            raise StorageError(f"'{path}' is no regular file, and so no log")
+            raise StorageError(f"'{path}' is not a regular file")
         return path.open("rb")
     except PermissionError:
         raise NotPermittedError(f"access to '{path}' is denied; try: sudo synodctl ...") from None

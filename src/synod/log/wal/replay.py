@@ -27,8 +27,8 @@ from synod.log.wal.frames import (
 )
 
 CURE: Final = (
-    "a node that relies on it must not vote: run 'synodctl leave --force' there and 'synodctl remove' "
-    "elsewhere, then let it join again"
+    "this node must not vote: run 'synodctl leave --force' on it and 'synodctl remove' "
+    "on another node, then let it join again"
 )
 """What to do about a log that has lost something: with it the node may have forgotten what it promised."""
 
@@ -62,7 +62,7 @@ class Replay:
 def unusable(path: Path, error: ValueError) -> LostError:
     """Say why a file is of no use, and what to do about it."""
     cure = "install the version of Synod that wrote it" if isinstance(error, UnknownFormatError) else CURE
-    return LostError(f"'{path}' can not be used: {error}; {cure}")
+    return LostError(f"'{path}' cannot be used: {error}; {cure}")
 
 
 def require_owner(path: Path, owner: Identity, identity: Identity) -> None:

@@ -74,18 +74,18 @@ def followed(log: Path, identity: Identity, base: tuple[Index, Term]) -> Snapsho
     found, path = read(log), snapshot_of(log)
     if found is None:
         if base[0]:
-            raise LostError(f"'{log}' goes on after entry {base[0]}, and '{path}' is missing; {CURE}")
+            raise LostError(f"'{log}' begins after entry {base[0]}, but '{path}' is missing; {CURE}")
         return None
     owner, snapshot = found
     require_owner(path, owner, identity)
     if snapshot.index <= base[0] and (snapshot.index, snapshot.term) != base:
-        raise LostError(f"'{log}' goes on after entry {base[0]}, and '{path}' ends with entry "
-                        f"{snapshot.index}: one of them is an old copy; {CURE}")
+        raise LostError(f"'{log}' begins after entry {base[0]}, but '{path}' ends with entry "
+                        f"{snapshot.index}: one of the files is an old copy; {CURE}")
     return snapshot
 
 
 def _decode(data: bytes) -> tuple[Identity, Snapshot]:
-    _, identity, _, end = decode_head(_MAGIC, FORMAT, data, "a snapshot of Synod's log")
+    _, identity, _, end = decode_head(_MAGIC, FORMAT, data, "a Synod snapshot")
     body = data[end + _BODY.size:]
     if len(data) < end + _BODY.size or _BODY.unpack_from(data, end) != (len(body), zlib.crc32(body)):
         raise FormatError("it is damaged")

@@ -58,14 +58,14 @@ def entry_at(log: Path, moment: float, end: Index) -> Index:
     lines = _read(times_of(log))
     passed = max((number for number, line in enumerate(lines, 1) if line.moment <= moment), default=0)
     if not passed:
-        since = f"goes back to {show(lines[0].moment)}" if lines else "has no times"
-        raise NoSuchObjectError(f"what was at {show(moment)} is not kept any more: the log here {since}")
+        since = f"only goes back to {show(lines[0].moment)}" if lines else "has no time stamps"
+        raise NoSuchObjectError(f"the state at {show(moment)} is not available: the local log {since}")
     before, later = lines[passed - 1], lines[passed:]
     following = min((line.first for line in later), default=end + 1)
     if following > before.last + 1:
         raise NoSuchObjectError(
-            f"it is not known which entries were there at {show(moment)}; "
-            f"name one from {before.last} to {following - 1}, see: synodctl log dump"
+            f"no time stamps show which entries existed at {show(moment)}; "
+            f"specify an entry from {before.last} to {following - 1}, see: synodctl log dump"
         )
     return Index(following - 1)
 

@@ -216,4 +216,4 @@ def _lock(path: Path, descriptor: int) -> None:
     except BlockingIOError:
         is_in_use = True
     if is_in_use:
-        raise StorageError(f"'{path}' is in use by another process; is an agent running already?")
+        raise StorageError(f"'{path}' is in use by another process; is an agent already running?")
