@@ -88,7 +88,7 @@ def converge(world: World, *, rest_usec: int) -> None:
         if reasons:
             since = world.clock.now
         if since >= until:
-            raise StuckError(f"seed {world.seed}: no rest: {'; '.join(reasons)}")
+            raise StuckError(f"seed {world.seed}: no convergence: {'; '.join(reasons)}")
 
 
 def agree(world: World) -> None:
@@ -96,22 +96,22 @@ def agree(world: World) -> None:
     state = world.log.replay()
     for machine in world.machines.values():
         if machine.agent is not None and machine.agent.node.state != state:
-            raise ViolationError(f"I5 replay: {machine.name} knows another state than the log says")
+            raise ViolationError(f"I5 replay: the state of {machine.name} differs from the replayed log")
 
 
 def divergence(world: World) -> list[str]:
     """List how the undisturbed cluster differs from its desired state; empty if it has converged."""
     leader = world.leader()
     if leader is None or leader.agent is None:
-        return ["nobody leads"]
+        return ["there is no leader"]
     node = leader.agent.node
     for machine in world.machines.values():
         is_here = machine.is_agent_wanted and not machine.is_going_down
         if not world.is_settled(machine.name) or not is_here:
-            return [f"{machine.name} is not settled"]
+            return [f"{machine.name} is not online and up to date"]
         assert machine.agent is not None
         if machine.agent.is_frozen:
-            return [f"the agent of {machine.name} stands still"]
+            return [f"the agent of {machine.name} is frozen"]
         if machine.agent.node.state.applied != node.state.applied or machine.services.is_busy():
             return [f"{machine.name} is busy"]
         if is_active(machine, WATCHDOG) and not _needs_watchdog(machine.agent.node):
@@ -143,26 +143,26 @@ def _divergence_of(world: World, node: Node, unit: UnitName) -> str:
         if any(name not in granted for name in running):
             return f"{unit} runs on {running}, granted to {granted}"
         if any(grant.is_revoked for grant in row.grants.values()):
-            return f"{unit} is to be given back"
+            return f"{unit} still has a revoked grant"
         if row.desired is not Desired.STARTED and granted:
-            return f"{unit} is not wanted and granted to {granted}"
+            return f"{unit} should not run but is granted to {granted}"
     if row.is_wanted:
         result = node.start_check.evaluate(unit)
         if result.outlook is Outlook.WAITING and not _hangs(world, node, unit):
             return f"{unit} is waiting: {result.text}"
         if row.spec.is_exclusive and result.outlook is Outlook.UP and not running:
-            return f"{unit} is said to be up and is not"
+            return f"{unit} is reported as up but is not running"
     return ""
 
 
 def _log_mismatch(world: World, row: Row) -> str:
     """Report where the log is wrong about a start lock or a per-node unit; other nodes rely on it."""
     if has_start_lock(row):
-        return f"{row.unit} keeps its turn to start"
+        return f"{row.unit} still holds its start lock"
     names = row.reports if row.is_per_node else ()
     for name in names:
         if (row.observed.get(name) in UP_STATES) != is_active(world[name], row.unit):
-            return f"the log takes {row.unit} for {row.observed.get(name)} on {name}"
+            return f"the log wrongly lists {row.unit} as {row.observed.get(name)} on {name}"
     return ""
 
 

@@ -111,7 +111,7 @@ class World:
         until = self.clock.now + usec
         while not condition():
             if not self.clock.advance(until) and not condition():
-                raise StuckError(f"seed {self.seed}: within {usec / USEC_PER_SEC} s: {what}")
+                raise StuckError(f"seed {self.seed}: waited {usec / USEC_PER_SEC} s for: {what}")
 
     # Forming a cluster
 

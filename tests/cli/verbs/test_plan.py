@@ -76,13 +76,13 @@ def test_a_unit_that_gets_a_place(waiting: ScriptedAgent, synodctl: Synodctl, ro
     assert (ran.status, ran.err) == (10, "")
     assert ran.out.splitlines()[:2] == [
         "UNIT       ACTION FROM TO    DOWN REASON",
-        "db.service start  -    node1 -    it is wanted, and may run on node1; [Service] ExecStart=: "
-        "in force from its next start at the latest",
+        "db.service start  -    node1 -    it should be running, and may run on node1; "
+        "[Service] ExecStart=: in force from its next start at the latest",
     ]
     assert waiting.heard == [{"method": "state", "params": {"units": ["db.service"]}}]
     assert json.loads(synodctl("plan", file, "--json=short").out)["units"] == [{
         "unit": "db.service", "action": "start", "before": [], "after": ["node1"],
-        "reason": "it is wanted, and may run on node1", "changed": ["[Service] ExecStart="],
+        "reason": "it should be running, and may run on node1", "changed": ["[Service] ExecStart="],
         "down": None}]  # fmt: skip
 
 
@@ -113,7 +113,7 @@ def test_a_unit_that_is_left_alone(waiting: ScriptedAgent, synodctl: Synodctl, r
     assert [line.split()[:2] for line in ran.out.splitlines()] == [
         ["db.service", "nothing"], ["plain.service", "nothing"],
         ["Plan:", planned(synodctl, dropin, other)]]  # fmt: skip
-    assert "it waits for a place" in ran.out
+    assert "it is waiting to be placed" in ran.out
     assert "it is not annotated" in ran.out
 
 

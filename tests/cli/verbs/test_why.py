@@ -72,7 +72,7 @@ def test_the_command_that_lets_it_run(agent: ScriptedAgent, synodctl: Synodctl) 
 def test_several_things_of_which_one_is_no_command(agent: ScriptedAgent, synodctl: Synodctl) -> None:
     agent.answers(final(data=ANSWER | {"state": image(is_drained=True, avoids=True)}))
     assert synodctl("why", "db", "--node=node1").out.splitlines()[1] == (
-        "It would run on node1 if node1 were not drained and AvoidNodes=node1 of db.service were not there: "
+        "It would run on node1 if node1 were not drained and AvoidNodes=node1 of db.service were removed: "
         "synodctl undrain node1"
     )
 
@@ -90,7 +90,7 @@ def test_not_everything_was_tried(
     monkeypatch.setattr(counterfactual, "TRIALS_MAX", 0)
     monkeypatch.setattr(counterfactual, "GUESSES_MAX", 3)
     assert synodctl("why", "db").out.splitlines()[1] == (
-        "It would run on node1 if db.service were started and AvoidNodes=node1 of db.service were not there "
+        "It would run on node1 if db.service were started and AvoidNodes=node1 of db.service were removed "
         "(less may do: not everything was tried): synodctl start db.service"
     )
     monkeypatch.setattr(counterfactual, "GUESSES_MAX", 2)

@@ -24,11 +24,11 @@ def refusal(path: Path, text: str | bytes) -> str:
     [
         (BOMB, 1, "a document type or entity"),
         ('<?xml version="1.0"?>\n<!DOCTYPE cib SYSTEM "file:///etc/passwd">\n<cib/>', 2, "a document type"),
-        ("<cib>\n<configuration>\n</cib>", 3, "no well-formed XML: mismatched tag"),
-        ("", 1, "no well-formed XML: no element found"),
-        ("<cib>\n&x;</cib>", 2, "no well-formed XML: undefined entity"),
-        (b"<cib>\n\xff</cib>", 2, "no well-formed XML: not well-formed"),
-        ("\n<html/>", 2, "<html> is no CIB"),
+        ("<cib>\n<configuration>\n</cib>", 3, "invalid XML: mismatched tag"),
+        ("", 1, "invalid XML: no element found"),
+        ("<cib>\n&x;</cib>", 2, "invalid XML: undefined entity"),
+        (b"<cib>\n\xff</cib>", 2, "invalid XML: not well-formed"),
+        ("\n<html/>", 2, "<html> is not a CIB"),
         ("<cib>\n" + "<a>" * DEPTH_MAX + "</a>" * DEPTH_MAX + "</cib>", 2, "levels"),
     ],
 )

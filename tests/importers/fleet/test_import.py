@@ -64,7 +64,7 @@ HOSTILE = {
     "a binary file": lambda place: (place / "a.service").write_bytes(b"[Unit]\0\0\0"),
     "symbolic links": lambda place: (place / "a.service").symlink_to("a.service"),
     "No such file": lambda place: (place / "a.service").symlink_to("nowhere"),
-    "no regular file": lambda place: os.mkfifo(place / "a.service"),
+    "not a regular file": lambda place: os.mkfifo(place / "a.service"),
     "is not a section header": lambda place: (place / "a.service").write_text("[Unit\n"),
 }
 

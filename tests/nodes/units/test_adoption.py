@@ -174,7 +174,7 @@ def test_a_node_that_drifts_is_named_and_gets_nothing_new(plain: Cluster) -> Non
     cure = f"synodctl adopt old.service --from {other}"
     for verb in (("status",), ("why", "old.service"), ("list-units",)):
         assert cure in plain.ok("node1", "synodctl", *verb)
-    assert "its annotation differs from the adopted one" in plain.ok(
+    assert "the node's annotation differs from the adopted one" in plain.ok(
         "node1", "synodctl", "why", "old.service"
     )
     plain.wait(lambda: cure in plain.journal(other, "-u", "old.service"), f"{other} says so itself")

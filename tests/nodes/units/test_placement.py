@@ -46,8 +46,8 @@ def test_capacity_zones_and_affinity(sized: Cluster) -> None:
         assert sorted(ZONES[node] for node in places) == ["east", "west"]
         assert sized.systemctl("node3", "start", "herd@3.service") == 1
         told = sized.ok("node3", "synodctl", "why", "herd@3.service")
-        assert "Spread=zone:1, and zone=east has as many" in told
-        assert "Spread=zone:1, and zone=west has as many" in told
+        assert "Spread=zone:1, and zone=east has reached that limit" in told
+        assert "Spread=zone:1, and zone=west has reached that limit" in told
 
         assert sized.systemctl("node3", "start", "late.service") == 1
         told = sized.ok("node3", "synodctl", "why", "late.service")

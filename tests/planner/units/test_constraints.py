@@ -69,9 +69,9 @@ def test_a_node_that_the_annotation_does_not_name() -> None:
 def test_a_node_without_the_unit_or_with_another_annotation() -> None:
     found = state(UnitSpec(unit=DB))
     found.rows[DB].reports[A] = digest(UnitSpec(unit=DB, instances=2))
-    assert say(found) == "its annotation differs from the adopted one"
+    assert say(found) == "the node's annotation differs from the adopted one"
     del found.rows[DB].reports[A]
-    assert "no such unit" in say(found)
+    assert "the unit is missing on the node" in say(found)
 
 
 def test_a_unit_that_was_moved_elsewhere() -> None:
@@ -83,7 +83,7 @@ def test_a_unit_that_was_moved_elsewhere() -> None:
 
 def test_one_instance_per_node() -> None:
     found = state(UnitSpec(unit=DB, instances=2))
-    assert say(found, db="a") == "an instance is there already"
+    assert say(found, db="a") == "the node already has an instance"
     assert say(found, B, db="a") == ""
 
 

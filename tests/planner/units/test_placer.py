@@ -66,7 +66,7 @@ def test_a_node_that_has_left_is_not_listed() -> None:
 def test_followers_add_their_preferences() -> None:
     found = stage(address="Prefer=a:1", web="ColocateWith=address.service;Prefer=b:5;AvoidNodes=c")
     assert table(found, "address") == {A: 1, B: 5, C: -INFINITY}
-    assert texts(found, "address", C) == ["web.service goes with it: AvoidNodes= names it"]
+    assert texts(found, "address", C) == ["for colocated web.service: AvoidNodes= names it"]
 
 
 def test_followers_of_followers_count_and_circles_end() -> None:

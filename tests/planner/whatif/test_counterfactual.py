@@ -62,9 +62,9 @@ def test_a_unit_that_runs_may_be_moved() -> None:
     (("drain b", "start db.service"), "", "b were not drained"),
     (("lost b", "start db.service"), "", "b were online"),
     (("start db.service", "lost b"), "", "b were online"),
-    (("start db.service",), "AvoidNodes=b", "AvoidNodes=b of db.service were not there"),
-    (("start db.service",), "Where=ram>=8", "Where=ram>=8 of db.service were not there"),
-    (("start db.service",), "Prefer=b:-INFINITY", "Prefer=b:-INFINITY of db.service were not there"),
+    (("start db.service",), "AvoidNodes=b", "AvoidNodes=b of db.service were removed"),
+    (("start db.service",), "Where=ram>=8", "Where=ram>=8 of db.service were removed"),
+    (("start db.service",), "Prefer=b:-INFINITY", "Prefer=b:-INFINITY of db.service were removed"),
     (("start db.service", "up db.service b", "failed db.service b"), "FailureLimit=1",
      "db.service were started"),
     (("start db.service",), "Ticket=north", "the ticket 'north' were granted"),
@@ -100,7 +100,7 @@ def test_room_is_in_the_way() -> None:
     size = ("set b memory=8", "start web.service", "start db.service")
     made = stage(*size, db="Uses=memory:5", web="Uses=memory:6", nodes="b")
     assert ask(made, DB) == (
-        "b", ["Uses=memory:5 of db.service were not there"], [""]
+        "b", ["Uses=memory:5 of db.service were removed"], [""]
     )  # fmt: skip
     made = stage("set b zone=x", "start web.service", db="Spread=zone:1", web="Nodes=b", nodes="ab")
     assert ask(made, DB) is not None
@@ -110,7 +110,7 @@ def test_two_things_are_in_the_way() -> None:
     made = stage("drain a", "start db.service", db="AvoidNodes=a", nodes="a")
     found = ask(made, DB)
     assert found is not None
-    assert sorted(found[1]) == ["AvoidNodes=a of db.service were not there", "a were not drained"]
+    assert sorted(found[1]) == ["AvoidNodes=a of db.service were removed", "a were not drained"]
 
 
 def test_one_change_comes_before_two_that_are_cheaper() -> None:

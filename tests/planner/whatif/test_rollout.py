@@ -46,20 +46,20 @@ def test_an_annotation_alone_moves_nothing_and_counts_from_the_next_start() -> N
     made = stage("", "", "start db.service")
     (found,) = roll(made, DB, "AvoidNodes=a")
     assert brief([found]) == [("db", "nothing", "a", "a")]
-    assert found.reason == "it stays where it is; started anew it would run on b"
+    assert found.reason == "it stays where it is; if restarted, it would run on b"
     (found,) = roll(made, DB, "Priority=3")
     assert found.reason == "it stays where it is"
     (found,) = roll(made, WEB, "Nodes=c")
-    assert found.reason == "nobody has asked for it; started it would run on c"
+    assert found.reason == "no start was requested; if started, it would run on c"
     (found,) = roll(made, WEB, "Instances=all")
-    assert found.reason == "each node keeps its own instance as it is"
+    assert found.reason == "the instances on all nodes are left unchanged"
 
 
 def test_who_waits_may_get_a_place() -> None:
     made = stage("AvoidNodes=a b c", "", "start db.service")
     assert brief(roll(made, DB, "AvoidNodes=a")) == [("db", "start", "", "b")]
     (found,) = roll(made, DB, "AvoidNodes=a b c; Stickiness=2")
-    assert (found.action, found.reason) == (Action.NOTHING, "it waits for a place")
+    assert (found.action, found.reason) == (Action.NOTHING, "it is waiting to be placed")
 
 
 def test_who_waits_may_send_others_away_with_what_needs_them() -> None:
@@ -70,7 +70,7 @@ def test_who_waits_may_send_others_away_with_what_needs_them() -> None:
     found = roll(made, WEB, "Nodes=a; SeparateFrom=db.service; Priority=1")
     moves = [("db", "move", "a", "b"), ("web", "start", "", "a"), ("app", "restart", "c", "c")]
     assert brief(found) == moves
-    assert found[0].reason == "web.service has a higher priority and no other node"
+    assert found[0].reason == "web.service has a higher priority and can run nowhere else"
 
 
 def test_what_runs_when_it_is_annotated_runs_on() -> None:
@@ -78,13 +78,13 @@ def test_what_runs_when_it_is_annotated_runs_on() -> None:
     (found,) = roll(stage("", ""), new, "Nodes=a", new)
     assert brief([found]) == [("new", "nothing", "a", "a")]
     (found,) = roll(stage("", ""), new, "Nodes=a")
-    assert found.reason == "nobody has asked for it; started it would run on a"
+    assert found.reason == "no start was requested; if started, it would run on a"
 
 
 def test_an_annotation_that_is_taken_away() -> None:
     made = stage("", "", "start db.service")
     (found,) = roll_out(made.state, {DB: None}, A)
-    assert (found.action, found.reason.partition(":")[0]) == (Action.NOTHING, "it is not annotated any more")
+    assert (found.action, found.reason.partition(":")[0]) == (Action.NOTHING, "it is no longer annotated")
 
 
 @settings(max_examples=200, deadline=None)

@@ -54,7 +54,7 @@ def test_a_failed_unit_is_recovered_afterwards() -> None:
     world[home].services.crash(u("db"))
     world.run(20 * SEC)
     assert where(world, "db") == ""
-    assert "it stays down until somebody starts it, or runs: synodctl resume" in reason(world)
+    assert "it stays down until you start it or run: synodctl resume" in reason(world)
     resume(world)
     becomes(world, lambda: len(where(world, "db")) == len(where(world, "web")) == 1, "both run")
 

@@ -312,7 +312,7 @@ def test_differing_annotations_get_no_grant_until_one_is_adopted() -> None:
     drain(world, "a")
     call = systemctl(world, "b", "start", "db")
     assert call.status == 1
-    assert any("its annotation differs from the adopted one" in t for t in gate_text(world["b"], "db"))
+    assert any("node's annotation differs from the adopted one" in t for t in gate_text(world["b"], "db"))
     assert synodctl(world, "a", Adopt(unit=u("db"), node=NodeName("b"))).status == 0
     assert systemctl(world, "b", "start", "db").status == 0
     assert where(world, "db") == "b"

@@ -91,7 +91,7 @@ def test_a_unit_that_can_run_nowhere_else_has_no_bound() -> None:
 
 def test_an_unmanaged_unit_has_no_bound() -> None:
     bound = bound_of(state_of(UnitSpec(unit=ONE, is_managed=False)), A, B, C)
-    assert (bound.worst, bound.why_never) == (None, "with Manage=no it stays down until somebody starts it")
+    assert (bound.worst, bound.why_never) == (None, "with Manage=no it stays down until it is started again")
 
 
 def test_a_unit_without_its_ticket_has_no_bound() -> None:

@@ -46,7 +46,7 @@ def stays_down(world: World, why: str) -> None:
     world.run(20 * SEC)
     assert where(world, "db") == ""
     assert why in reason(world)
-    assert "with Manage=no it stays down until somebody starts it" in reason(world)
+    assert "with Manage=no it stays down until it is started again" in reason(world)
     (node, *_) = [name for name, machine in world.machines.items() if machine.agent is not None]
     assert synodctl(world, node, StartUnits(unit=u("db"), is_waiting=True)).status == 0
     assert len(where(world, "db")) == 1

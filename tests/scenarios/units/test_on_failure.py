@@ -59,7 +59,7 @@ def test_a_failed_unit_stays_down_until_somebody_starts_it(reaction: Reaction) -
     world.run(20 * SEC)
     assert where(world, "db") == ""
     assert f"db.service failed on {home}: result 'exit-code'" in reason(world)
-    assert f"with OnUnitFailure={reaction} it stays down until somebody starts it" in reason(world)
+    assert f"with OnUnitFailure={reaction} it stays down until it is started again" in reason(world)
     assert systemctl(world, "a", "start", "db").status == 0
     assert len(where(world, "db")) == 1
 

@@ -85,10 +85,10 @@ def test_there_are_stored_histories() -> None:
 
 
 @pytest.mark.parametrize(("line", "reason"), [
-    ("{", "line 1 is no operation: Expecting"),
-    ("[]", "line 1 is no operation: something is missing"),
+    ("{", "line 1 is not an operation: Expecting"),
+    ("[]", "line 1 is not an operation: a field is missing"),
     ('{"client": "a", "key": "x", "call": ["read"], "begun": 5, "ended": 4}', "it ended before it began"),
-    ('{"client": "a", "key": "x", "call": ["write", [1]], "begun": 5}', "of the wrong type"),
+    ('{"client": "a", "key": "x", "call": ["write", [1]], "begun": 5}', "has the wrong type"),
 ])
 def test_a_line_that_is_no_operation(line: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):

@@ -51,7 +51,7 @@ def test_a_fuzz_run_over_broken_machines_is_shrunk(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(StopRequests, "_is_user_request", lambda self, unit, **_: True)
     monkeypatch.setattr(StopRequests, "_is_ours", lambda self, unit: False)
     seed = next(seed for seed in range(40) if fails(seed))
-    with pytest.raises(AssertionError, match=r"^desired state: nobody") as short:
+    with pytest.raises(AssertionError, match=r"^desired state: unrequested stop") as short:
         endure(fuzz.make_fuzz_run, fuzz.play, seed, tries=20)
     assert len(numbers_in(short, "synod.sim")) < len(fuzz.make_fuzz_run(seed).faults) / 2
 
@@ -60,5 +60,5 @@ def fails(seed: int) -> bool:
     try:
         fuzz.play(fuzz.make_fuzz_run(seed))
     except AssertionError as error:
-        return str(error).startswith("desired state: nobody")
+        return str(error).startswith("desired state: unrequested stop")
     return False

@@ -125,7 +125,7 @@ class _Translator:
         for number, option in enumerate(_options(unit)):
             match option.name:
                 case "MachineID" if any(one.name == "MachineID" for one in _options(unit)[:number]):
-                    self.result.dropped.append(option.remark("fleet heeds the first one only"))
+                    self.result.dropped.append(option.remark("fleet uses only the first MachineID="))
                 case "MachineID":
                     self._demand(option, _MACHINE, option.value, keys)
                 case "MachineOf":
@@ -135,7 +135,7 @@ class _Translator:
                 case "Conflicts" | "Replaces" | "Global":
                     pass
                 case "X-ConditionMachineBootID":
-                    self.result.dropped.append(option.remark("a machine has another one after each boot"))
+                    self.result.dropped.append(option.remark("a boot ID changes with every boot"))
                 case _:
                     self.result.dropped.append(option.remark("fleet has no such option"))
         for name, options in metadata.items():
@@ -144,7 +144,7 @@ class _Translator:
     def _follow(self, unit: UnitFile, option: Option, keys: Keys, *, is_global: bool) -> None:
         other = _expanded(option.value, _concrete(unit.name))
         if not is_unit_name(other):
-            self.result.dropped.append(option.remark("no unit has such a name"))
+            self.result.dropped.append(option.remark("not a valid unit name"))
         elif is_global or other in self.everywhere or template_of(other) in self.everywhere:
             who = unit.name if is_global else other
             self.result.dropped.append(option.remark(f"{who} runs on every node"))
@@ -159,12 +159,12 @@ class _Translator:
             self._demand(options[0], attribute, values[0], keys)
             return
         either = ".".join((attribute, *values))
-        what = f"one of {len(values)} values will do, and Where= takes one"
+        what = f"fleet accepts any of {len(values)} values, but Where= takes a single value"
         if is_attribute_name(either):
-            hint = f"set it on the nodes with {' or '.join(f'{name}={value}' for value in values)}"
+            hint = f"set the attribute on nodes with {' or '.join(f'{name}={value}' for value in values)}"
             self._demand(options[0], either, "yes", keys, what, hint)
         else:
-            hint = "give the nodes that have either an attribute of their own"
+            hint = "set a new attribute on all nodes that have any of these values"
             self.result.dropped.append(options[0].remark(what, hint))
 
     def _demand(
@@ -172,12 +172,12 @@ class _Translator:
     ) -> None:
         """Ask for an attribute, which somebody has to set."""
         if not is_attribute_name(name) or not is_attribute_value(value):
-            self.result.dropped.append(option.remark("no attribute of a node can be called so"))
+            self.result.dropped.append(option.remark("not a valid name or value for a node attribute"))
             return
         keys.setdefault("Where", {})[f"{name}={value}"] = None
         self.result.commands.append(f"synodctl set-attribute NODE {name} {value}")
-        what = f"{why or 'it runs nowhere before a node has the attribute'}: Where={name}={value}"
-        self.result.changed.append(option.remark(what, hint or "set it on the nodes that match"))
+        what = f"{why or 'the unit runs only on nodes with this attribute'}: Where={name}={value}"
+        self.result.changed.append(option.remark(what, hint or "set the attribute on the matching nodes"))
 
     def _keep_apart(self, unit: UnitFile, name: str, keys: Keys) -> None:
         """Translate patterns of units that are not to be on the same machine."""
@@ -185,7 +185,7 @@ class _Translator:
             if option.name not in ("Conflicts", "Replaces"):
                 continue
             if template_of(name) in self.everywhere or name in self.everywhere:
-                self.result.dropped.append(option.remark("means nothing for a unit that runs on every node"))
+                self.result.dropped.append(option.remark("has no effect on a unit that runs on every node"))
                 continue
             pattern = _expanded(option.value, name).replace("[^", "[!")
             found = [one for one in self.known if one != name and fnmatchcase(one, pattern)]
@@ -208,16 +208,16 @@ class _Translator:
             if other not in apart:
                 self.result.dropped.append(option.remark(f"{other} runs on every node"))
         for template in unknown:
-            hint = "add symlinks to it for them, or write one unit with Instances= if they are all alike"
+            hint = "add a symlink for each instance, or use a single unit with Instances= if all are alike"
             self.result.dropped.append(option.remark(f"no instance of {template} is known", hint))
         if not found and not unknown:
-            self.result.dropped.append(option.remark("no other unit here has such a name"))
+            self.result.dropped.append(option.remark("no other unit in the directory matches"))
         elif option.name == "Replaces" and apart:
-            hint = "the other one gives way to a higher Priority= only, and where there is no other node"
-            self.result.changed.append(option.remark("SeparateFrom= sends nobody away", hint))
+            hint = "the other unit moves only if this unit has a higher Priority= and can run nowhere else"
+            self.result.changed.append(option.remark("SeparateFrom= does not displace a running unit", hint))
         elif apart and not is_unit_name(option.value):
-            what = "SeparateFrom= names the units that are here now"
-            self.result.changed.append(option.remark(what, "add later ones to it"))
+            what = "SeparateFrom= lists only the units that match now"
+            self.result.changed.append(option.remark(what, "add new units to the list"))
 
     # The text
 
@@ -258,7 +258,7 @@ class _Translator:
             lines[number] = []
             number += 1
         lines[number] = [f"{assignment.key}={rest}"] if rest else []
-        what = f"[Unit] {assignment.key}={' '.join(ours)}: in [X-Synod] now, where it holds across nodes"
+        what = f"[Unit] {assignment.key}={' '.join(ours)}: moved to [X-Synod], where it applies across nodes"
         self.result.changed.append(Remark(file=unit.ini.path, line=assignment.line, what=what))
 
     def _is_ours(self, name: str, unit: str) -> bool:

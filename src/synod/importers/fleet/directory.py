@@ -34,13 +34,13 @@ def read_directory(directory: Path) -> dict[UnitName, UnitFile]:
     """
     names = sorted(path.name for path in directory.iterdir() if is_unit_name(path.name))
     if not names:
-        raise ConfigError(f"{directory}: no unit files; name the directory of those that fleetctl was given")
+        raise ConfigError(f"{directory}: no unit files; specify the directory that was used with fleetctl")
     return {UnitName(name): _read(directory / name) for name in names}
 
 
 def _read(path: Path) -> UnitFile:
     if not stat.S_ISREG(path.stat().st_mode):
-        raise ConfigError(f"{path}: no regular file")
+        raise ConfigError(f"{path}: not a regular file")
     with path.open("rb") as file:
         data = file.read(FILE_BYTES_MAX + 1)
     is_link = path.is_symlink() and path.readlink().name == template_of(path.name)

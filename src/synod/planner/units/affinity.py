@@ -51,7 +51,7 @@ class Affinities:
         if key == "PreferWith" and spots and node not in spots:
             yield Reason(-affinity.score, f"{other.unit} may not run there and has {key}={affinity}")
         elif key == "PreferApart" and spots == [node]:
-            yield Reason(-affinity.score, f"{other.unit} may run nowhere else and has {key}={affinity}")
+            yield Reason(-affinity.score, f"{other.unit} can run only there and has {key}={affinity}")
 
     def _find_spots(self, row: Row) -> list[NodeName]:
         """List the nodes on which a unit may run, whatever runs where."""

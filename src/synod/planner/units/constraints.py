@@ -63,7 +63,7 @@ def preference_score(spec: UnitSpec, node: NodeRow) -> int:
 def _measured(value: str | None) -> str:
     if value is None:
         return ", which the node does not have"
-    return f", which is {value} there" if is_number(value) else f", which is '{value}' there, no number"
+    return f", which is {value} there" if is_number(value) else f", which is '{value}' there, not a number"
 
 
 def _passing(
@@ -72,15 +72,15 @@ def _passing(
     for text in (
         _unlike(state, row, spec, node),
         f"moved to {row.pin}" if row.pin not in (None, node) else "",
-        f"it waits for {row.awaited}" if awaited(state, row) not in (None, node) else "",
+        f"the unit waits for {row.awaited}" if awaited(state, row) not in (None, node) else "",
         _given_up(row, spec, node),
-        "an instance is there already" if node in placed.get(spec.unit, ()) else "",
+        "the node already has an instance" if node in placed.get(spec.unit, ()) else "",
     ):
         if text:
             yield Reason(-INFINITY, text)
     yield from _partners(state, spec, node, placed)
     if row.awaited == node:
-        yield Reason(INFINITY, f"OnNodeShutdown=wait, it has waited for {node}")
+        yield Reason(INFINITY, f"OnNodeShutdown=wait, the unit has waited for {node}")
     if spec.stickiness and node in row.homes.values():
         when = "runs" if row.grant_on(node) is not None else "ran last"
         yield Reason(spec.stickiness, f"Stickiness={format_score(spec.stickiness)}, it {when} there")
@@ -100,9 +100,9 @@ def _unfit(node: NodeRow) -> str:
 
 def _unlike(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> str:
     if node not in row.reports:
-        return "the node has no such unit, or no [X-Synod] section in it"
+        return "the unit is missing on the node, or has no [X-Synod] section there"
     is_same = state.specs.is_same(row.reports[node], spec)
-    return "" if is_same else "its annotation differs from the adopted one"
+    return "" if is_same else "the node's annotation differs from the adopted one"
 
 
 def _given_up(row: Row, spec: UnitSpec, node: NodeName) -> str:
@@ -253,11 +253,11 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
 def _abandoned(row: Row) -> str:
     """Say why nobody but an administrator starts a unit again that is down."""
     if row.failure is not None and row.failure.ends_with_pause:
-        return "; the cluster is paused: it stays down until somebody starts it, or runs: synodctl resume"
+        return "; the cluster is paused, so it stays down until you start it or run: synodctl resume"
     if row.spec is None:
         return ""
     has_failed = row.failure is not None and row.failure.ending is StopReason.FAILED
     key = "" if row.spec.is_managed else "Manage=no"
     if not key and has_failed and row.spec.when_failed is not Reaction.RECOVER:
         key = f"OnUnitFailure={row.spec.when_failed}"
-    return f"; with {key} it stays down until somebody starts it" if key else ""
+    return f"; with {key} it stays down until it is started again" if key else ""

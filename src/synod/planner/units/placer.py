@@ -37,7 +37,7 @@ have up to three others moved. The agent waits for that search: 60 ms where 1,00
 The strategy is that of the cluster's properties.
 """
 
-_NOT_FOR_ALL: Final = Reason(-INFINITY, "there is no room for it and all that go with it")
+_NOT_FOR_ALL: Final = Reason(-INFINITY, "not enough capacity for the unit together with its colocated units")
 
 _Voice = tuple[Colocation, Row, tuple[UnitName, ...]]
 """A follower's say, the follower, and the units that would be wherever it is."""
@@ -216,7 +216,7 @@ class Placer:
 
     def _add(self, score: Score, follower: Row, node: NodeName, along: tuple[UnitName, ...]) -> Score:
         found = self._score(follower, node, along)
-        more = (Reason(one.points, f"{follower.unit} goes with it: {one.text}") for one in found.reasons)
+        more = (Reason(one.points, f"for colocated {follower.unit}: {one.text}") for one in found.reasons)
         return Score((*score.reasons, *more))
 
     def _candidate(self, row: Row, placed: Placed) -> Primitive:

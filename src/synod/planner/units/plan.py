@@ -242,7 +242,7 @@ class _Draft:
                 preference_score(spec, self._state.nodes[name]) for name in (node or grant.node, grant.node)
             ]
             if preferences[0] > preferences[1] and stranded(self._state, row.unit) is None:
-                self._send_away(row, grant, f"Failback=yes, and {node} is back, which it prefers")
+                self._send_away(row, grant, f"Failback=yes, and its preferred node {node} is back")
                 return
 
     def _send_away(self, row: Row, grant: Grant, reason: str) -> None:
@@ -325,7 +325,7 @@ class _Draft:
             other = self._state.rows[obstacle.yielding] if obstacle.yielding is not None else None
             grant = other.grant_on(node) if other is not None and node is not None else None
             if other is not None and grant is not None:
-                self._take_back(other, grant, f"{row.unit} has a higher priority and no other node")
+                self._take_back(other, grant, f"{row.unit} has a higher priority and can run nowhere else")
         return bool(obstacles)
 
     def _rearrange(self, row: Row) -> NodeName | None:
@@ -336,7 +336,7 @@ class _Draft:
         moved = [self._state.rows[unit] for unit in moves if unit != row.unit]
         running = [(other, grant) for other in moved for grant in other.grants.values()]
         for other, grant in running:
-            self._take_back(other, grant, f"{row.unit} has room if it goes to {moves[other.unit]}")
+            self._take_back(other, grant, f"moving it to {moves[other.unit]} makes room for {row.unit}")
         busy = [grant.node for _, grant in running]
         for unit in (row.unit, *(other.unit for other in moved if not other.grants)):
             self._change(unit, moves[unit] if moves[unit] not in busy else None)
@@ -360,7 +360,7 @@ class _Draft:
                     continue
                 nodes = self._placer.open_nodes(follower, self._without(follower.unit, grant.node))
                 if nodes:
-                    verb = "goes to" if row.spec is not None and row.spec.instances == 1 else "is on"
+                    verb = "moves to" if row.spec is not None and row.spec.instances == 1 else "is on"
                     where = f"which {verb} {', '.join(nodes)}"
                     self._take_back(follower, grant, f"ColocateWith={row.unit}, {where}")
                 elif self._is_useless(follower, row):
@@ -389,7 +389,7 @@ class _Draft:
             nodes = self._placer.open_nodes(head, supposed)
             is_better_off = home not in nodes and bool(nodes)
             if grant is not None and head.is_due and is_better_off:
-                self._take_back(head, grant, f"{row.unit} goes with it and failed there too often")
+                self._take_back(head, grant, f"the colocated unit {row.unit} failed there too often")
 
     def _group(self, unit: UnitName, node: NodeName) -> dict[UnitName, None]:
         """Return a unit, what it takes along from a node, what those take along, and so on."""

@@ -55,7 +55,7 @@ class ScoreTables:
         found = reasons(self._state, row, self._state.nodes[node], placed)
         separated_units = self.separated_units(row)
         takers = (name for name in self.kept.get(node, ()) if name in separated_units)
-        room = (Reason(-INFINITY, f"others make room there for {name}") for name in takers)
+        room = (Reason(-INFINITY, f"the node is being cleared for {name}") for name in takers)
         return Score((*found, *room, *self._affinities.reasons(row, node, placed)))
 
     def separated_units(self, row: Row) -> tuple[UnitName, ...]:

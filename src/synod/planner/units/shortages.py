@@ -41,11 +41,11 @@ def shortages(
     there = [other.spec for other in rows if other.spec is not None and node in placed.get(other.unit, ())]
     leavers = _leavers(missing, [other for other in there if makes_room(state, other, row.spec)])
     for name in leavers:
-        yield Reason(-INFINITY, f"{name} has the room there", yielding=name)
+        yield Reason(-INFINITY, f"{name} uses the required capacity", yielding=name)
     for one in found:
         value = state.nodes[node].attribute(one.attribute)
         if isinstance(one, Spread):
-            yield Reason(-INFINITY, f"Spread={one}, and {one.attribute}={value} has as many")
+            yield Reason(-INFINITY, f"Spread={one}, and {one.attribute}={value} has reached that limit")
         elif not leavers:
             free = f"{max(room.get(one.attribute, 0), 0)} of {value} left" if value else "none"
             yield Reason(-INFINITY, f"Uses={one}, and the node has {free}")

@@ -93,7 +93,7 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
         return  # it runs there, or would go on as soon as the node is back
     yield from _annotation(spec, node)
     if not state.specs.is_same(row.reports.get(name, ""), spec):
-        what = "has another annotation of" if name in row.reports else "has no annotated"
+        what = "has a different annotation of" if name in row.reports else "has no annotation of"
         yield (suggestions.install(unit, name, f"{name} {what} {unit}"),)
 
 
@@ -136,7 +136,7 @@ def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
                 unit,
                 f"Nodes={' '.join(spec.nodes)}",
                 lambda spec: replace(spec, nodes=(*spec.nodes, name)),
-                f"Nodes= of {unit} named {name} as well",
+                f"Nodes= of {unit} included {name}",
             ),
         )
     if name in spec.avoid_nodes:

@@ -104,12 +104,12 @@ def _outcomes(taken: Sequence[Decision], before: Homes, after: Homes) -> Iterato
         old, new = before.get(one.unit, ()), after[one.unit]
         if isinstance(one, InPlace):
             action, old = Action.NOTHING, new
-            reason = "it runs there, and is the cluster's from then on"
+            reason = "it already runs there, and comes under the cluster's control"
         elif isinstance(one, Withdrawal):
             action = Action.RESTART if old == new else Action.MOVE if new else Action.STOP
             reason = one.reason
         else:
-            action, reason = Action.START, f"it is wanted, and may run on {one.node}"
+            action, reason = Action.START, f"it should be running, and may run on {one.node}"
         yield Outcome(unit=one.unit, action=action, before=old, after=new, reason=reason)
 
 
@@ -128,7 +128,7 @@ def _dependents(state: ClusterState, provider: Outcome) -> Iterator[Outcome]:
             action=Action.RESTART if comes_back else Action.STOP,
             before=homes,
             after=homes if comes_back else (),
-            reason=f"it goes down with {unit}{', and comes back with it' if comes_back else ''}",
+            reason=f"it stops with {unit}{', and starts again with it' if comes_back else ''}",
         )
 
 
@@ -146,18 +146,18 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
     """Say what a unit does that is left alone, and what its next start would do."""
     row = state.rows[unit]
     if row.spec is None or not row.reports:
-        return "it is not annotated any more: what runs, runs on, and the cluster lets go of it"
+        return "it is no longer annotated: running instances keep running, outside the cluster's control"
     if conflict := adoption.conflict(row, state.nodes, state.specs):
         return conflict
     if not row.spec.is_exclusive:
-        return "each node keeps its own instance as it is"
+        return "the instances on all nodes are left unchanged"
     now, later = _homes(state)[unit], _after_a_start(state, unit, here)
     where = f"would run on {', '.join(later)}" if later else "would not run"
     if now:
-        return "it stays where it is" if later == now else f"it stays where it is; started anew it {where}"
+        return "it stays where it is" if later == now else f"it stays where it is; if restarted, it {where}"
     if row.is_wanted:
-        return stands_in_the_way(state, unit) or "it waits for a place"
-    return f"nobody has asked for it; started it {where}"
+        return stands_in_the_way(state, unit) or "it is waiting to be placed"
+    return f"no start was requested; if started, it {where}"
 
 
 def _after_a_start(state: ClusterState, unit: UnitName, here: NodeName) -> tuple[NodeName, ...]:

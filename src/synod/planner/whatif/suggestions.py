@@ -69,7 +69,7 @@ def ask_for(row: Row) -> Suggestion:
     is_tired = row.is_wanted and not row.stopped_with and bool(where)
     return Suggestion(
         text=f"{unit} failed too often on {where}" if is_tired else f"{unit} is down until it is started",
-        otherwise=f"the failures of {unit} were forgotten" if is_tired else f"{unit} were started",
+        otherwise=f"the fail counts of {unit} were reset" if is_tired else f"{unit} were started",
         effort=Effort.WORD,
         verb=f"synodctl start {unit}",
         commands=lambda state: [
@@ -106,7 +106,7 @@ def adopt(unit: UnitName, node: NodeName) -> Suggestion:
     """Let one node's annotation count."""
     return Suggestion(
         text=f"the annotations of {unit} differ",
-        otherwise=f"the annotation of {unit} on {node} counted",
+        otherwise=f"the annotation of {unit} on {node} were adopted",
         effort=Effort.WORD,
         verb=f"synodctl adopt {unit} --from {node}",
         commands=lambda _: [AdoptSpec(unit=unit, node=node)],
@@ -152,7 +152,7 @@ def prove_off(node: NodeRow, unit: UnitName) -> Suggestion:
     """Have it proved that a node runs nothing any more: its units may start elsewhere."""
     return Suggestion(
         text=f"{node.name}, which is {node.state}, may still run {unit}",
-        otherwise=f"{node.name} were proved to be off",
+        otherwise=f"{node.name} were confirmed to be off",
         effort=Effort.MACHINE,
         commands=lambda _: [
             Fenced(node=node.name, boot=node.boot, proof=Proof.OPERATOR, by=node.name, since=node.since)
@@ -169,7 +169,7 @@ def install(unit: UnitName, node: NodeName, text: str) -> Suggestion:
 
     return Suggestion(
         text=text,
-        otherwise=f"{node} had the annotation of {unit} that counts",
+        otherwise=f"{node} had the adopted annotation of {unit}",
         effort=Effort.FILES,
         commands=commands,
     )
@@ -179,7 +179,7 @@ def annotate(unit: UnitName, assignment: str, edit: Edit, otherwise: str = "") -
     """Change the annotation of a unit on all nodes that have the one that counts."""
     return Suggestion(
         text=f"{assignment} of {unit}",
-        otherwise=otherwise or f"{assignment} of {unit} were not there",
+        otherwise=otherwise or f"{assignment} of {unit} were removed",
         effort=Effort.FILES,
         commands=lambda state: reannotate(state, unit, edit),
     )

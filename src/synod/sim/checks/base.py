@@ -330,7 +330,7 @@ class LogChecker(Checker):
                 self._persist(machine, image, effect)
         log_core = agent.node.log_core
         if log_core.term < image.term or log_core.commit_index < image.commit:
-            raise ViolationError(f"log: {machine.name} went back in term or commit")
+            raise ViolationError(f"log: the term or commit index of {machine.name} decreased")
         image.term = log_core.term
         if (
             log_core.role is Role.LEADER
@@ -346,19 +346,19 @@ class LogChecker(Checker):
         for entry in persist.entries:
             image.entries[entry.index] = entry
             if self._written.setdefault((entry.index, entry.term), entry) != entry:
-                raise ViolationError(f"log matching: {machine.name} writes another entry {entry.index}")
+                raise ViolationError(f"log matching: {machine.name} writes a different entry {entry.index}")
 
     def _commit(self, machine: Machine, image: _Image, commit: int, voters: tuple[NodeName, ...]) -> None:
         base, _ = machine.disk.stored.base
         if image.commit < base:
             self.installed += 1
             if base > len(self.committed):
-                raise ViolationError(f"I6 lost: {machine.name} has a snapshot of what nobody committed")
+                raise ViolationError(f"I6 lost: {machine.name} has a snapshot of uncommitted entries")
         for index in range(max(image.commit, base) + 1, commit + 1):
             entry = image.entries[Index(index)]
             if index <= len(self.committed):
                 if self.committed[index - 1] != entry:
-                    raise ViolationError(f"I6 lost: {machine.name} committed another entry {index}")
+                    raise ViolationError(f"I6 lost: {machine.name} committed a different entry {index}")
                 continue
             holders = [
                 name for name in voters if self._machines[name].disk.stored.holds(entry.index, entry.term)

@@ -92,5 +92,5 @@ class BindsToChecker(Checker):
         # With a stop job it waits for what is bound to itself, however long that takes.
         if machine.services.job_of(binding.unit) != "stop":
             raise ViolationError(
-                f"I8 bound: {binding.unit} runs on {binding.node}, {binding.provider} is long gone"
+                f"I8 bound: {binding.unit} runs on {binding.node} long after {binding.provider} went down"
             )

@@ -62,7 +62,7 @@ class DesiredStateChecker:
         is_user_stop = command.desired is Desired.STOPPED and not command.only_if_unneeded
         is_excused = command.is_canceled and command.unit in self.cut_short
         if is_user_stop and not is_excused and command.unit not in self.stopped:
-            raise ViolationError(f"desired state: nobody asked for a stop of {command.unit}")
+            raise ViolationError(f"desired state: unrequested stop of {command.unit}")
         self._newest |= dict.fromkeys(said, index)
         self._requested |= dict.fromkeys(said)
 
@@ -193,7 +193,7 @@ class GrantChecker(Checker):
                 agent is not None and not agent.is_frozen and not agent.node.view.may_announce_watchdog
             )
             if machine.boot == command.boot and self._needs_watchdog(machine) and not is_known:
-                self._check_watchdog(machine, "it is promised")
+                self._check_watchdog(machine, "the log records it")
 
     def _needs_watchdog(self, machine: Machine) -> bool:
         """Whether an exclusive unit runs on a machine, or may start there without its agent's doing."""

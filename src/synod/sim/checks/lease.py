@@ -58,7 +58,7 @@ class LeaseChecker(Checker):
             return
         base = self._bases[name] = machine.clock.now - age
         if base not in asked:
-            raise ViolationError(f"lease: that of {name} counts from a moment at which it did not ask")
+            raise ViolationError(f"lease: the lease of {name} begins at a time without a request")
         self._check_reply(name, lease.leader, asked[base])
 
     def _check_reply(self, name: NodeName, leader: NodeName | None, since: int) -> None:
@@ -69,5 +69,5 @@ class LeaseChecker(Checker):
         for later, elected in self._elected.items():
             if later > term and elected < since:
                 raise ViolationError(
-                    f"lease: {leader} of term {term} answered {name}, which asked when {later} had begun"
+                    f"lease: {leader} of term {term} answered {name}, which asked after term {later} began"
                 )

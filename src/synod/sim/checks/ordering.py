@@ -93,7 +93,7 @@ class SequenceChecker(Checker):
             for name in other.specs:
                 if self._is_ordered(unit, name) and self._is_known(machine, other, name, "stop", asked_at):
                     raise ViolationError(
-                        f"I3 stop: {unit} stops on {machine.name} before {name} has on {other.name}"
+                        f"I3 stop: {unit} stops on {machine.name} before {name} has stopped on {other.name}"
                     )
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
@@ -107,7 +107,7 @@ class SequenceChecker(Checker):
                 is_under_way = other is not machine and self._is_known(machine, other, name, "start", now)
                 if is_under_way and self._is_ordered(name, unit) and self._is_to_come(machine, name):
                     raise ViolationError(
-                        f"I3 start: {unit} may start on {machine.name} before {name} has on {other.name}"
+                        f"I3 start: {unit} may start on {machine.name} before {name} is up on {other.name}"
                     )
 
     def _is_up(self, unit: UnitName) -> bool:

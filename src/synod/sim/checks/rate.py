@@ -39,4 +39,4 @@ class RateChecker(Checker):
                 self._second, self._counts = self._clock.now // USEC_PER_SEC, Counter()
             self._counts[machine.name, type(effect)] += 1
             if self._counts[machine.name, type(effect)] > EACH_MAX * (len(machine.specs) + 1):
-                raise ViolationError(f"flood: {machine.name} asks for {type(effect).__name__} without end")
+                raise ViolationError(f"flood: {machine.name} emits too many {type(effect).__name__} effects")

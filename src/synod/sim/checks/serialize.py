@@ -44,7 +44,7 @@ class SerializeChecker(Checker):
         for (node, name), apart in self._starting.items():
             is_at_work = self._machines[node].services.show(name).sub == "start"
             if name in others and unit in apart and is_at_work and self._is_exclusive(name):
-                raise ViolationError(f"I3 turn: {unit} starts on {machine.name} while {name} does on {node}")
+                raise ViolationError(f"I3 turn: {unit} on {machine.name} and {name} on {node} both start")
         self._starting[machine.name, unit] = others
 
     def _is_exclusive(self, unit: UnitName) -> bool:

@@ -70,9 +70,9 @@ def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | 
         return 0
     _tell(failure)
     if not some:
-        _tell("searching for the faults that cause it")
+        _tell("searching for the faults that cause the failure")
         sys.stdout.flush()
-        _tell(_failure(lambda: endure(make, play, int(seed))) or "it does not fail again")
+        _tell(_failure(lambda: endure(make, play, int(seed))) or "the failure did not recur")
     return 1
 
 

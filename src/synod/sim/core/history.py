@@ -96,7 +96,7 @@ def read(lines: Iterable[str]) -> Iterator[Operation]:
         try:
             yield _operation(json.loads(line))
         except (ValueError, TypeError) as error:
-            raise ValueError(f"line {number} is no operation: {error}") from error
+            raise ValueError(f"line {number} is not an operation: {error}") from error
 
 
 def _operation(item: object) -> Operation:
@@ -110,7 +110,7 @@ def _operation(item: object) -> Operation:
                     raise ValueError("it ended before it began")
                 return Operation(client=client, key=key, call=(name, *arguments), begun=begun, ended=ended,
                                  answer=answer)  # fmt: skip
-    raise ValueError("something is missing, or of the wrong type")
+    raise ValueError("a field is missing or has the wrong type")
 
 
 def specify(value: Value, call: Call) -> tuple[Value, Value]:

@@ -167,12 +167,12 @@ class SafetyChecker:
         said = next((entry.configuration for entry in reversed(entries) if entry.configuration), None)
         if said is not None and said.members != suspect.raft.voters + suspect.raft.learners:
             raise ViolationError(f"members: {suspect.name} has voters {suspect.raft.voters} and learners "
-                                 f"{suspect.raft.learners}, its log says {said}")
+                                 f"{suspect.raft.learners}, its log has {said}")
 
     def compare(self, name: NodeName, index: Index, digest: bytes) -> None:
         """Check what the entries up to ``index`` come to on a node, by a digest."""
         if self._digests.setdefault(index, digest) != digest:
-            raise ViolationError(f"one state: that of {name} after {index} is another than elsewhere")
+            raise ViolationError(f"one state: the state of {name} at {index} differs from other nodes")
 
     def _see_commit(self, suspect: CheckedNode, memory: _Memory) -> None:
         commit = suspect.raft.commit_index
@@ -261,7 +261,7 @@ class SafetyChecker:
                            or (name, term) in memory.pre_votes]
                 if not transfer and len(willing) * 2 <= len(voters):
                     raise ViolationError(f"pre-vote: {suspect.name} began term {term}, "
-                                         f"only {willing} were willing")
+                                         f"with pre-votes only from {willing}")
             case AppendAccepted(match=match, term=term):
                 if match > suspect.disk.last_index:
                     raise ViolationError(f"acknowledged before durable: {suspect.name} up to {match}, "
@@ -295,4 +295,4 @@ class SafetyChecker:
             raise ViolationError(f"exactly once: {effect.req} at {self._effective[effect.req]} "
                                  f"and {effect.index}")
         if effect.req in self._never:
-            raise ViolationError(f"definite: {effect.req} was said not to be committed, then was")
+            raise ViolationError(f"definite: {effect.req} was committed after a definite rejection")

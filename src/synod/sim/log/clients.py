@@ -104,7 +104,7 @@ class Clients:
         if write is None:
             return
         if entry.req not in self.replica.answers:
-            raise ViolationError(f"exactly once: {entry.req} is said to repeat what never took effect")
+            raise ViolationError(f"exactly once: {entry.req} is marked as a duplicate but never took effect")
         self._recorder.end(write.number, self.replica.answers[entry.req])
         self._answered[entry.req] = write.payload
 

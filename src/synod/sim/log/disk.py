@@ -77,7 +77,7 @@ class Disk:
         """Read the files as a node that starts does; raise StorageError if they must not be trusted."""
         replay = read_log(self._path, BytesIO(self._bytes))
         if self.is_damaged:
-            raise ViolationError(f"damage: '{self._path}' lost durable bytes, and nobody notices")
+            raise ViolationError(f"damage: '{self._path}' lost durable bytes, and that was not detected")
         self._replay, self._synced = replay, replay.end
         del self._bytes[replay.end:]
         replay.stored.snapshot = decode_snapshot(self._snapshot) if self._snapshot else None
@@ -102,7 +102,7 @@ class Disk:
         try:
             self._replay.apply(frame)
         except FormatError as error:
-            raise ViolationError(f"gap: '{self._path}' gets what does not fit: {error}") from error
+            raise ViolationError(f"gap: '{self._path}' got an invalid write: {error}") from error
 
     def crash(self, writes: Sequence[Persist], rng: Rng) -> None:
         """Cut the power, or end the writer, while ``writes`` are under way."""

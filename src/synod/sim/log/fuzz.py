@@ -116,7 +116,7 @@ def _is_working(world: SeededWorld) -> bool:
 
 def _leader(world: SeededWorld) -> Host:
     leaders = world.leaders()
-    assert leaders, "liveness: nobody leads any more"
+    assert leaders, "liveness: there is no leader any more"
     return leaders[0]
 
 
@@ -128,7 +128,7 @@ def _agree(world: SeededWorld) -> None:
         member = world.hosts[name]
         assert member.raft.commit_index == leader.raft.commit_index == committed, (
             f"liveness: {name} has {member.raft.commit_index} of {committed}")
-        assert member.raft.quorate, f"liveness: {name} hears the leader and is not quorate"
+        assert member.raft.quorate, f"liveness: {name} is connected to the leader but not quorate"
         for key in KEYS:
             world.read(member, key)
     world.run(50 * USEC_PER_MSEC)
@@ -152,7 +152,7 @@ def _thin_out(world: SeededWorld) -> None:
         world.run(50 * USEC_PER_MSEC)
         if _is_working(world):
             return
-    raise AssertionError(f"liveness: {', '.join(voters)} are a majority, and commit nothing")
+    raise AssertionError(f"liveness: {', '.join(voters)} are a majority but commit nothing")
 
 
 def _explain(world: SeededWorld) -> None:

@@ -206,8 +206,8 @@ class SeededWorld(World):
             self.boot(host)
         except StorageError as error:
             if not host.disk.is_damaged:
-                raise ViolationError(f"torn write: a power cut was taken for damage: {error}") from error
-            self.remark(f"{host.name} stays out: {error}")
+                raise ViolationError(f"torn write: a power cut was reported as damage: {error}") from error
+            self.remark(f"{host.name} does not start: {error}")
 
     def lose_power(self, host: Host) -> None:
         """Switch a node off, whatever it is writing."""

@@ -385,7 +385,7 @@ class Agent:
             case effects.Reply(client=client, status=status, text=text):
                 replied = self._clients.pop(client, None)
                 self._waiters.pop(client, None)
-                assert replied is not None or client <= self._client, f"reply to nobody: {effect}"
+                assert replied is not None or client <= self._client, f"reply to an unknown client: {effect}"
                 if replied is not None:  # what is in the socket is read, whatever becomes of the agent
                     self._clock.after(self._rng.below(USEC_PER_MSEC), lambda: replied(status, text))
             case effects.ShowStatus(client=client, text=text):

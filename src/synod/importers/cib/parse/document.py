@@ -73,11 +73,11 @@ def read(path: Path) -> Element:
         root = parse(data)
     except expat.ExpatError as error:
         reason = expat.errors.messages.get(error.code, str(error))
-        raise ConfigError(f"{path}:{error.lineno}: no well-formed XML: {reason}") from None
+        raise ConfigError(f"{path}:{error.lineno}: invalid XML: {reason}") from None
     except ValueError as error:
         raise ConfigError(f"{path}:{error}") from None
     if root.tag != "cib":
-        raise ConfigError(f"{path}:{root.line}: <{root.tag}> is no CIB; save one with: cibadmin --query")
+        raise ConfigError(f"{path}:{root.line}: <{root.tag}> is not a CIB; run: cibadmin --query")
     return root
 
 
@@ -101,7 +101,7 @@ def parse(data: bytes) -> Element:
         stack.pop()
 
     def refuse(*_: object) -> None:
-        raise ValueError(f"{parser.CurrentLineNumber}: a document type or entity, which no CIB has")
+        raise ValueError(f"{parser.CurrentLineNumber}: a document type or entity is not allowed")
 
     parser.StartElementHandler = start
     parser.EndElementHandler = end

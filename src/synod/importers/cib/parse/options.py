@@ -88,7 +88,7 @@ def _now(cib: Element, text: str) -> datetime:
     if text:
         moment = read_moment(text)
         if moment is None:
-            raise UsageError(f"'{text}' is no date; write for example 2026-12-17T20:00:00Z")
+            raise UsageError(f"'{text}' is not a valid date; use a format such as 2026-12-17T20:00:00Z")
         return moment
     return read_moment(cib.get("execution-date") or "") or datetime.now(UTC)
 

@@ -43,14 +43,14 @@ def unit_of(inventory: Inventory, one: Configured) -> tuple[str, str]:
     parameters = inventory.parameters(one, "")
     if kind in ("systemd", "service", "lsb"):
         name = agent if is_unit_name(agent) else f"{agent}.service"
-        return (name, "") if is_unit_name(name) else ("", "its agent is no unit")
+        return (name, "") if is_unit_name(name) else ("", "its agent name is not a valid unit name")
     if (kind, agent) == ("ocf", "IPaddr2"):
         width = parameters.get("cidr_netmask") or ("128" if ":" in parameters.get("ip", "") else "32")
         return f"synod-address@{parameters.get('ip', '')}-{width}.service", ""
     if (kind, agent) == ("ocf", "Filesystem") and parameters.get("directory"):
-        return f"{_escape(parameters['directory'])}.mount", "systemd needs the mount in fstab or as a unit"
+        return f"{_escape(parameters['directory'])}.mount", "add an fstab entry or write a mount unit"
     name = re.sub(r"[^A-Za-z0-9:_.\\-]", "-", one.facts.name)
-    return f"{name}.service", f"there is no unit for {kind}:{provider}:{agent} yet; write one"
+    return f"{name}.service", f"write a unit to replace {kind}:{provider}:{agent}"
 
 
 def _escape(path: str) -> str:
@@ -111,14 +111,14 @@ class _Translator:
         if facts.kind is Kind.PRIMITIVE:
             if facts.is_device or facts.is_connection:
                 hint = (
-                    "see synod.fence(5)" if facts.is_device else "make the machine a member, see synodctl(1)"
+                    "see synod.fence(5)" if facts.is_device else "join it to the cluster, see synodctl(1)"
                 )
                 what = "fence device" if facts.is_device else "remote node"
                 self.result.drop_all(one.element, f"{what} {facts.id}", hint)
                 return []
             unit, hint = unit_of(self.inventory, one)
             if not unit or not is_unit_name(unit):
-                hint = hint or f"'{unit}' is no unit name"
+                hint = hint or f"'{unit}' is not a valid unit name"
                 self.result.drop_all(one.element, f"resource {facts.id}", hint)
                 return []
             if hint and unit not in self.result.units:
@@ -148,7 +148,7 @@ class _Translator:
         if facts.promoted > 1:
             say(primary, "Instances", str(facts.promoted))
         what = f"promotion of {facts.id}"
-        hint = f"write {primary}: its start promotes, see synod-unit(5), ROLES"
+        hint = f"write a {primary} that promotes the resource when started, see ROLES in synod-unit(5)"
         self.result.dropped.append(Dropped(line=one.element.line, what=what, hint=hint))
         if facts.next_role not in (Role.STOPPED, Role.UNPROMOTED):
             self.result.commands.append(f"synodctl start {primary}")
@@ -200,7 +200,7 @@ class _Translator:
         if self.result.units[unit].get("Instances") != ["all"]:
             self.result.say(unit, "OnQuorumLoss", "stop")
             return
-        what, hint = f"{top.facts.id}: {_QUORUM}=stop", "with Instances=all it runs on without the quorum"
+        what, hint = f"{top.facts.id}: {_QUORUM}=stop", "with Instances=all the unit keeps running"
         self.result.dropped.append(Dropped(line=top.element.line, what=what, hint=hint))
 
     def _react(self, unit: str, one: Configured) -> None:
@@ -228,7 +228,7 @@ class _Translator:
         """Let a unit move those that it goes with, or not; here it is the same for all of them."""
         said = self.result.influence.get(unit, {})
         if False in said and True in said:
-            what, hint = f"influence of {unit}", "it influences all units that it is colocated with"
+            what, hint = f"influence of {unit}", "Influence= applies to all colocations of the unit"
             self.result.dropped.append(Dropped(line=said[False].line, what=what, hint=hint))
         elif False in said:
             self.result.say(unit, "Influence", "no")
@@ -255,7 +255,7 @@ class _Translator:
                 for pair in block.all("nvpair"):
                     value = pair.get("value") or ""
                     if pair.get("name") == "allow-migrate" and is_true(value):
-                        hint = "MoveMode=start-first, if its start can fetch it from $SYNOD_SOURCE"
+                        hint = "use MoveMode=start-first if the unit can fetch its state from $SYNOD_SOURCE"
                         self.result.drop(pair, f"{one.facts.name}: allow-migrate", hint)
                     is_same = pair.get("name") in names or _is_default(pair.get("name"), value)
                     if is_same and not (
@@ -284,7 +284,7 @@ class _Translator:
         for element in section.all("node") if section is not None else ():
             name = element.get("uname") or element.id
             if not is_node_name(name):
-                self.result.drop_all(element, f"node {name}", "a node is called by its host name")
+                self.result.drop_all(element, f"node {name}", "a node name must be a valid host name")
                 continue
             blocks = list(element.all("instance_attributes"))
             blocks += element.all("utilization") if self.counts_room else []
