@@ -138,8 +138,8 @@ def test_every_query_that_breaks_off_is_exit_7(
                                  "digits and _.:-; try: synodctl ticket --help"),
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
-    (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is no property of a cluster; "
-                                  "there is: Strategy; try: synodctl set-property --help"),
+    (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
+                                  "use one of: Strategy; try: synodctl set-property --help"),
     (("init",), "Missing option '--name'; try: synodctl init --help"),
     (("join", "h:x", "--token", "T"), "Invalid value for 'ADDR': 'h:x' is not an address; write HOST, "
                                       "HOST:PORT, or [IPv6]:PORT; try: synodctl join --help"),

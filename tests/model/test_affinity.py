@@ -23,7 +23,7 @@ def test_it_is_never_a_must(score):
 
 @pytest.mark.parametrize("field", ["prefer_with", "prefer_apart"])
 def test_specs_refuse_bad_names_and_duplicates(field):
-    with pytest.raises(ValueError, match="not a name"):
+    with pytest.raises(ValueError, match="not a valid name"):
         UnitSpec(unit=WEB, **{field: (Affinity(unit=UnitName("db"), score=1),)})
     with pytest.raises(ValueError, match="twice"):
         UnitSpec(unit=WEB, **{field: (Affinity(unit=DB, score=1), Affinity(unit=DB, score=2))})

@@ -47,7 +47,7 @@ def test_conditions(operator: str, value: str, found: str | None, expected: bool
 
 
 def test_an_order_needs_a_number() -> None:
-    with pytest.raises(ValueError, match="'<' compares numbers, and 'r1' is none"):
+    with pytest.raises(ValueError, match="'<' compares numbers, and 'r1' is not a number"):
         Condition(attribute="x", operator=Operator.LESS, value="r1")
 
 
@@ -78,8 +78,8 @@ def test_words() -> None:
 @pytest.mark.parametrize(
     ("keys", "text"),
     [
-        ({"attribute": "a b"}, "'a b' is not the name of an attribute"),
-        ({"value": ""}, "'' is not the value of an attribute"),
+        ({"attribute": "a b"}, "'a b' is not a valid attribute name"),
+        ({"value": ""}, "'' is not a valid attribute value"),
         ({"score": INFINITY + 1}, "the score 1000001 is not within -1000000..1000000"),
     ],
 )

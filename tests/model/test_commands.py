@@ -268,7 +268,7 @@ def test_an_unknown_last_field_of_a_newer_release_is_ignored(command: Command, d
 
 def test_a_part_of_a_command_is_none() -> None:
     data = COMMANDS.encode(NewGrant(unit=DB, instance=0, node=A))
-    with pytest.raises(MalformedError, match="a NewGrant is part of a command, not one"):
+    with pytest.raises(MalformedError, match="a NewGrant is not a command, only a part of a command"):
         decode_command(data)
 
 

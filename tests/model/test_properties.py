@@ -18,8 +18,9 @@ def test_the_last_setting_counts_until_it_is_taken_back() -> None:
 
 
 @pytest.mark.parametrize(("name", "value", "reason"), [
-    ("strategy", "minimal", "'strategy' is no property of a cluster; there is: Strategy"),
-    (STRATEGY, "Some", "'Some' is nothing for Strategy=; write utilization, minimal, balanced, default"),
+    ("strategy", "minimal", "'strategy' is not a cluster property; use one of: Strategy"),
+    (STRATEGY, "Some", "'Some' is invalid for Strategy=; use one of: utilization, minimal, balanced, "
+                       "default"),
 ])  # fmt: skip
 def test_what_cannot_be_said(name: str, value: str, reason: str) -> None:
     check_property(STRATEGY, "")

@@ -124,7 +124,7 @@ def test_instances_out_of_range_are_refused(instances):
 
 @pytest.mark.parametrize("field", UNIT_LISTS)
 def test_lists_refuse_bad_names_and_duplicates(field):
-    with pytest.raises(ValueError, match="not a name"):
+    with pytest.raises(ValueError, match="not a valid name"):
         UnitSpec(unit=WEB, **{field: ("no suffix",)})
     with pytest.raises(ValueError, match="twice"):
         UnitSpec(unit=WEB, **{field: (DB, DB)})

@@ -390,7 +390,7 @@ class Cluster:
     def heartbeat_msec(self, node: str) -> str:
         """Return the milliseconds between a node's heartbeats; an agent starts with the short interval."""
         agent = f"_SYSTEMD_INVOCATION_ID={self.invocation(node, 'synod.service')}"
-        return ["125", *re.findall(r"Heartbeats go every (\d+) ms", self.journal(node, agent))][-1]
+        return ["125", *re.findall(r"Sending heartbeats every (\d+) ms", self.journal(node, agent))][-1]
 
     def cursor(self, node: str) -> str:
         """Return a position in the journal for ``since``.

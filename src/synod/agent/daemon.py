@@ -154,7 +154,7 @@ class Daemon:
         reason = str(error)
         message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.STORAGE_FAILED
         self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
-        self._notifier.ready(f"takes no part in its cluster: {reason}")
+        self._notifier.ready(f"in degraded mode: {reason}")
         manager = self._unit_monitor.manager
         degraded_mode = DegradedMode(reason, self._gate_files, manager, self._unit_monitor.jobs)
         self._unit_monitor.reread()
@@ -312,8 +312,8 @@ class Daemon:
         if not parse_token(token).is_for(from_here):
             assert self.member is not None
             raise RefusedError(
-                f"this node is in cluster '{self.member.membership.cluster}', the token is for another; "
-                "leave first with: synodctl leave"
+                f"this node is a member of cluster '{self.member.membership.cluster}', but the token is "
+                "for another cluster; leave first with: synodctl leave"
             )
 
     async def token(self) -> str:
@@ -329,7 +329,8 @@ class Daemon:
         """Return the membership; raise NotConfiguredError without one."""
         if self.member is None:
             raise NotConfiguredError(
-                "this node is not a member of a cluster; found one with 'synodctl init' or join one"
+                "this node is not a member of a cluster; "
+                "create a cluster with 'synodctl init', or join one with 'synodctl join'"
             )
         return self.member
 
@@ -346,7 +347,7 @@ class Daemon:
     async def _keep_up_with_log(self) -> None:
         """Go on with another log, once it is there: by a program that begins anew, as after an upgrade."""
         membership = await self._moved.get()
-        _logger.info("The cluster's log has moved: it is kept %s now.", PLACES[membership.log])
+        _logger.info("The cluster's log was migrated and is now kept %s.", PLACES[membership.log])
         await asyncio.sleep(REPLY_SEC)
         await self._stop()
         self.files.save(membership)
@@ -355,12 +356,12 @@ class Daemon:
     async def _keep_staying(self) -> None:
         """Come back to the cluster when a shutdown was cancelled, by a program that begins anew."""
         await self._unit_monitor.called_off.wait()
-        _logger.warning("The shutdown was called off: this node stays in the cluster.")
+        _logger.warning("The shutdown was canceled: this node stays in the cluster.")
         # Its stop has asked this agent to say goodbye; were it not over, it would ask the next one as well.
         try:
             await self._unit_monitor.manager.start_unit(DRAIN)
         except SynodError as error:
-            _logger.warning("Cannot start %s, which keeps the next shutdown in order: %s", DRAIN, error)
+            _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", DRAIN, error)
         await self._stop()
         _begin_anew()
 
@@ -388,7 +389,7 @@ class Daemon:
             try:
                 await self._unit_monitor.manager.daemon_reload()
             except SynodError as error:
-                _logger.warning("Units are gated until the next daemon-reload, which failed: %s", error)
+                _logger.warning("The daemon-reload failed; units stay gated until you repeat it: %s", error)
             for client in asked:
                 self._answers.dismiss(client)
 
@@ -407,7 +408,7 @@ def _own_name() -> NodeName:
     name = host_name()
     if not is_node_name(name):
         raise UsageError(
-            f"the host name '{name}' is no name for a node; set one with: hostnamectl hostname NAME"
+            f"the host name '{name}' is not a valid node name; change it with: hostnamectl hostname NAME"
         )
     return NodeName(name)
 

@@ -145,13 +145,13 @@ def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     copies = sorted(dict.fromkeys([*row.found, *(grant.node for grant in row.counted)]))
     where = f"{row.unit} runs on {', '.join(copies)}"
     if row.found and len(copies) > most:
-        what = f"conflict: {where}, Instances={most}: nothing is started or stopped before that is cured"
+        what = f"conflict: {where}, Instances={most}: nothing is started or stopped until this is resolved"
         # On a node that holds a grant a stop would mean all of them.
         left = most - len(row.counted)
         stop_survivors = f" all but {left} of" if left > 0 else ""
         return f"{what}; run 'systemctl stop {row.unit}' on{stop_survivors} {', '.join(sorted(row.found))}"
     if len(copies) > most:
-        return f"conflict: {where}, Instances={most}; stop and start it with: synodctl stop {row.unit}"
+        return f"conflict: {where}, Instances={most}; run 'synodctl stop {row.unit}', then start it again"
     for node in sorted(row.found):
         obstacle = _obstacle(row, node, nodes, specs)
         if obstacle:
@@ -174,7 +174,7 @@ def _obstacle(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> str:
         return f"it is not annotated there; stop it with: systemctl stop {row.unit}"
     if row.spec is None or not specs.is_same(row.reports.get(node, ""), row.spec):
         return (
-            "its annotation differs from the adopted one; make them equal, or choose it with: "
+            "its annotation differs from the adopted one; make them equal, or adopt it with: "
             f"synodctl adopt {row.unit} --from {node}"
         )
     return ""

@@ -87,7 +87,7 @@ class Condition:
     def __post_init__(self) -> None:
         _check(self.attribute, self.value)
         if self.operator.is_numeric and not is_number(self.value):
-            raise ValueError(f"'{self.operator}' compares numbers, and '{self.value}' is none")
+            raise ValueError(f"'{self.operator}' compares numbers, and '{self.value}' is not a number")
 
     def __str__(self) -> str:
         """Write it as Where= does."""
@@ -135,9 +135,9 @@ class Preference:
         _ = self.condition  # which checks itself
         check_score(self.score)
         if self.is_measure and self.attribute in BUILT_IN:
-            raise ValueError(f"the attribute '{self.attribute}' is built in, and no number")
+            raise ValueError(f"the attribute '{self.attribute}' is built in and is not a number")
         if self.is_measure and abs(self.score) == INFINITY:
-            raise ValueError("write a number: INFINITY times the attribute is none")
+            raise ValueError("an attribute cannot be multiplied by INFINITY; use a finite number")
 
     @property
     def is_measure(self) -> bool:
@@ -188,9 +188,9 @@ def format_score(score: int) -> str:
 
 def _check(attribute: str, value: str) -> None:
     if not is_attribute_name(attribute):
-        raise ValueError(f"'{attribute[:80]}' is not the name of an attribute")
+        raise ValueError(f"'{attribute[:80]}' is not a valid attribute name")
     if not is_attribute_value(value):
-        raise ValueError(f"'{value[:80]}' is not the value of an attribute")
+        raise ValueError(f"'{value[:80]}' is not a valid attribute value")
 
 
 def value_of(said: Mapping[str, str], name: str) -> str:
@@ -202,6 +202,6 @@ def value_of(said: Mapping[str, str], name: str) -> str:
 def check_property(name: str, value: str) -> None:
     """Raise ValueError for a property that there is not, or one that cannot be so; empty means reset."""
     if name not in PROPERTIES:
-        raise ValueError(f"'{name[:80]}' is no property of a cluster; there is: {', '.join(PROPERTIES)}")
+        raise ValueError(f"'{name[:80]}' is not a cluster property; use one of: {', '.join(PROPERTIES)}")
     if value and value not in PROPERTIES[name]:
-        raise ValueError(f"'{value[:80]}' is nothing for {name}=; write {', '.join(PROPERTIES[name])}")
+        raise ValueError(f"'{value[:80]}' is invalid for {name}=; use one of: {', '.join(PROPERTIES[name])}")

@@ -481,5 +481,5 @@ def decode_command(payload: bytes) -> Command:
     """Read the payload of a log entry; raise MalformedError when it is none."""
     command = COMMANDS.decode(payload)
     if not isinstance(command, Command):
-        raise MalformedError(f"a {type(command).__name__} is part of a command, not one")
+        raise MalformedError(f"a {type(command).__name__} is not a command, only a part of a command")
     return command

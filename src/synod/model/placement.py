@@ -39,7 +39,7 @@ class Use:
     def __post_init__(self) -> None:
         _check(self.attribute)
         if not 1 <= self.amount <= AMOUNT_MAX:
-            raise ValueError(f"an amount from 1 to {AMOUNT_MAX} is needed")
+            raise ValueError(f"the amount must be from 1 to {AMOUNT_MAX}")
 
     def __str__(self) -> str:
         """Write it as Uses= does."""
@@ -60,7 +60,7 @@ class Spread:
     def __post_init__(self) -> None:
         _check(self.attribute)
         if not 0 <= self.most <= MOST_MAX:
-            raise ValueError(f"a number of instances from 1 to {MOST_MAX} is needed")
+            raise ValueError(f"the number of instances must be from 1 to {MOST_MAX}")
 
     def __str__(self) -> str:
         """Write it as Spread= does."""
@@ -81,7 +81,7 @@ def set_of(unit: UnitName) -> str:
 
 def _check(attribute: str) -> None:
     if not is_attribute_name(attribute):
-        raise ValueError(f"'{attribute[:80]}' is not the name of an attribute")
+        raise ValueError(f"'{attribute[:80]}' is not a valid attribute name")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,7 +120,7 @@ class Share:
         if not is_unit_name(self.unit):
             raise ValueError(f"'{self.unit}' is not a unit name")
         if not 1 <= self.count <= COUNT_MAX:
-            raise ValueError(f"a number of instances from 1 to {COUNT_MAX} is needed")
+            raise ValueError(f"the number of instances must be from 1 to {COUNT_MAX}")
 
     def __str__(self) -> str:
         """Write it as an annotation does."""

@@ -76,7 +76,7 @@ def forget(row: Row | None, command: ForgetFailures) -> str:
     """Forget failures that are too old; return why not."""
     fail_count = row.fail_counts.get(command.node) if row is not None else None
     if row is None or fail_count is None or fail_count.count != command.count:
-        return f"'{command.unit}' did not fail {command.count} times on '{command.node}'"
+        return f"the fail count of '{command.unit}' on '{command.node}' is not {command.count}"
     del row.fail_counts[command.node]
     return ""
 

@@ -340,11 +340,11 @@ class NodeRow:
         if name in BUILT_IN:
             return f"the attribute '{name}' is built in"
         if not is_attribute_name(name) or (value and not is_attribute_value(value)):
-            return f"'{name}={value}' is not an attribute and its value"
+            return f"'{name}={value}' has an invalid attribute name or value"
         if not value:
             self.attributes.pop(name, None)
         elif name not in self.attributes and len(self.attributes) >= ATTRIBUTES_MAX:
-            return f"'{self.name}' has {ATTRIBUTES_MAX} attributes already"
+            return f"'{self.name}' already has the maximum of {ATTRIBUTES_MAX} attributes"
         else:
             self.attributes[name] = value
         return ""

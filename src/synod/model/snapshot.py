@@ -119,10 +119,10 @@ def decode_state(data: bytes, known: SpecIndex | None = None) -> ClusterState:
             raise MalformedError(f"it has format {version}, this program reads format {FORMAT}")
         state = _state(head, reader, known.by_digest if known is not None else {})
         if len(state.rows) != count:
-            raise MalformedError(f"it has {len(state.rows)} rows of {count}")
+            raise MalformedError(f"it has {len(state.rows)} rows instead of {count}")
         return state
     except (ValueError, TypeError, LookupError, AttributeError, msgpack.UnpackException) as error:
-        raise MalformedError(f"no state of a cluster: {error}") from error
+        raise MalformedError(f"it is not a valid cluster state: {error}") from error
 
 
 def _pack(item: object) -> bytes:

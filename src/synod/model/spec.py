@@ -226,7 +226,7 @@ def _check_names(field: str, names: tuple[str, ...], *, is_valid: Callable[[str]
     _check_unique(field, names)
     for name in names:
         if not is_valid(name):
-            raise ValueError(f"{field} lists '{name}', which is not a name")
+            raise ValueError(f"{field} lists '{name}', which is not a valid name")
 
 
 def _check_unique(field: str, items: tuple[object, ...]) -> None:

@@ -66,7 +66,7 @@ from synod.model.transaction import Transaction, is_needed
 
 ALARMS_MAX = 100
 """Alarms kept for status; older ones are in the journal."""
-_MOVING = "the cluster's log is moving; try again in a moment"
+_MOVING = "the cluster's log is being migrated; try again in a moment"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,7 +192,7 @@ class ClusterState:
 
     def _found(self, command: InitCluster) -> Change:
         if self.cluster_id:
-            return Change(refusal=f"this is already the cluster '{self.cluster}'")
+            return Change(refusal=f"the cluster is already initialized as '{self.cluster}'")
         self.cluster, self.cluster_id = command.cluster, command.cluster_id
         self.nodes[command.node] = NodeRow(
             name=command.node, address=command.address, port=command.port, fingerprint=command.fingerprint
@@ -202,7 +202,7 @@ class ClusterState:
     def _join(self, command: Join) -> Change:
         expected = self.tokens.get(command.token)
         if expected is None or not compare_digest(expected, command.secret_hash):
-            return Change(refusal="the token is unknown or was used already; make one with: synodctl token")
+            return Change(refusal="the token is unknown or already used; create one with: synodctl token")
         if command.node in self.nodes:
             return Change(
                 refusal=f"the name '{command.node}' is taken by another node of the cluster; "
@@ -222,7 +222,7 @@ class ClusterState:
         if command.since is not None and command.since != row.since:
             return Change(refusal=f"'{command.node}' became {row.state} by a later log entry")
         if row.state is NodeState.FENCED and command.boot in ("", row.boot):
-            return Change(refusal=f"this incarnation of '{command.node}' was fenced; it may not come back")
+            return Change(refusal=f"this incarnation of '{command.node}' was fenced and cannot return")
         units: list[UnitName] = []
         if command.boot and command.boot != row.boot:
             # The new incarnation is the proof for the grants of the old one; a reboot, for all else too.
@@ -275,15 +275,15 @@ class ClusterState:
     def _fenced(self, command: Fenced, index: int) -> Change:
         row = self.nodes.get(command.node)
         if row is None or row.boot != command.boot:
-            return Change(refusal=f"'{command.node}' is another incarnation than the one that was fenced")
+            return Change(refusal=f"the fenced incarnation of '{command.node}' is not the current one")
         if row.state is NodeState.LEFT:
             return Change(refusal=f"'{command.node}' has left")
         if command.proof is Proof.LEASE and (row.state is not NodeState.LOST or row.since != command.since):
-            return Change(refusal=f"'{command.node}' has come back since its lease was found expired")
+            return Change(refusal=f"'{command.node}' has returned since its lease expired")
         # Also of one that is fenced: the end of its lease said nothing of units that need none.
         is_out_of_sight = row.state is not NodeState.ONLINE
         if command.proof is Proof.OPERATOR and (not is_out_of_sight or row.since != command.since):
-            return Change(refusal=f"'{command.node}' is {row.state}: it has been reachable meanwhile")
+            return Change(refusal=f"'{command.node}' is {row.state} and was reachable in the meantime")
         lost_at = row.since if command.proof is Proof.LEASE else None
         row.state, row.since = NodeState.FENCED, index
         units = self._void(command.node, index, lost_at=lost_at)
@@ -345,11 +345,11 @@ class ClusterState:
         if row is None or row.spec is None:
             return Change(refusal=self.absence(command.unit))
         if command.only_if_absent and row.desired is not None:
-            return Change(refusal=f"'{command.unit}' is already to be {row.desired}")
+            return Change(refusal=f"the desired state of '{command.unit}' is already {row.desired}")
         if command.revision is not None and command.revision != row.revision:
-            return Change(refusal=f"somebody else changed what is wanted of '{command.unit}' meanwhile")
+            return Change(refusal=f"a newer request for '{command.unit}' was committed first")
         if command.only_if_unneeded and is_needed(self.rows, self.edges, command.unit):
-            return Change(refusal=f"'{command.unit}' is needed")
+            return Change(refusal=f"'{command.unit}' is still needed")
         transaction = self._transaction(index)
         if command.desired is Desired.STOPPED:
             transaction.request_stop(command.unit, is_canceled=command.is_canceled)
@@ -378,7 +378,7 @@ class ClusterState:
 
     def _plan(self, command: Plan, index: int) -> Change:
         if command.revision != self.revision:
-            return Change(refusal=f"computed from revision {command.revision}, this is {self.revision}")
+            return Change(refusal=f"the plan is for revision {command.revision}, not {self.revision}")
         return Change(units=carry_out(self.rows, command, index))
 
     def _release(self, command: Release, index: int) -> Change:

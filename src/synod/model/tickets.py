@@ -84,6 +84,6 @@ def lack(row: Row, tickets: Tickets) -> str:
         return ""
     name = next(iter(row.lacks))
     is_granted = tickets.get(name, Ticket()).is_granted
-    state, cure = ("on standby", "end that") if is_granted else ("not granted", "grant it")
+    state, cure = ("on standby", "activate it") if is_granted else ("not granted", "grant it")
     verb = TicketVerb.ACTIVATE if is_granted else TicketVerb.GRANT
     return f"the ticket '{name}', which is {state}; {cure} with: synodctl ticket {verb} {name}"

@@ -399,7 +399,7 @@ class Transaction:
         naming = [spec.unit for spec in specs if first in spec.conflicts or second in spec.conflicts]
         is_beaten = naming == [second] and first not in self._reach(start, {}, is_strict=True)
         loser, winner = (first, second) if is_beaten else (second, first)
-        return loser, f"{loser} conflicts with {winner}, and one start would start both"
+        return loser, f"{loser} conflicts with {winner}, and the request would start both"
 
     def _lack(self, spec: UnitSpec, ruled_out: dict[UnitName, str]) -> str:
         """Say what a unit cannot do without, and cannot have; of a choice one that runs will do."""

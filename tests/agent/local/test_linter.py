@@ -27,4 +27,4 @@ async def test_all_but_remarks_come_back(tmp_path: Path) -> None:
 @pytest.mark.parametrize("argv", [("/nowhere",), ("false",), ("sleep", "60")])
 async def test_a_check_that_fails_is_told(argv: tuple[str, ...], caplog: pytest.LogCaptureFixture) -> None:
     assert await lint(argv, seconds=0.1) == []
-    assert "try: synodctl verify" in caplog.text
+    assert "To check them, run: synodctl verify" in caplog.text

@@ -20,8 +20,8 @@ def told(lease: int | None, *signals: tuple[float, bool]) -> list[str]:
 
 def test_it_says_what_to_set() -> None:
     assert told(5, (1, True), (3.1, False)) == [
-        "A daemon-reload took 2.1 s. One that takes about 5s resets this node while it runs exclusive units;"
-        " set LeaseSec=7 or more in synod.conf(5)."
+        "A daemon-reload took 2.1 s. A reload of about 5s would reset this node while it runs exclusive"
+        " units; set LeaseSec=7 or more in synod.conf(5)."
     ]
 
 
@@ -41,4 +41,5 @@ def test_a_signal_that_was_missed_measures_nothing() -> None:
 
 
 def test_beyond_the_longest_lease_it_asks_for_a_fence_device() -> None:
-    assert told(300, (0, True), (101, False))[0].endswith("; give it a fence device, see synod.fence(5).")
+    advice = "; configure a fence device for this node, see synod.fence(5)."
+    assert told(300, (0, True), (101, False))[0].endswith(advice)

@@ -65,7 +65,7 @@ async def test_that_of_another_log_is_none(
 ) -> None:
     assert await told(root, membership) == []
     (record,) = caplog.records
-    assert record.getMessage().startswith("This node begins without its record of the log: '")
+    assert record.getMessage().startswith("Discarding the local cache of the etcd log: '")
     assert record.getMessage().endswith(f"of '{membership.cluster_id}/{membership.moves}'")
     assert await told(root, membership) == []
     assert len(caplog.records) == 1
@@ -92,4 +92,4 @@ async def test_a_disk_that_takes_nothing_stops_nobody(
     record.parent.joinpath(record.name).write_text("in the way")
     assert await told(tmp_path) == []
     assert [record.levelno for record in caplog.records] == [logging.WARNING] * 2
-    assert caplog.records[1].getMessage().startswith("This node keeps no record of the log: ")
+    assert caplog.records[1].getMessage().startswith("Cannot create the local cache of the etcd log, ")

@@ -101,8 +101,8 @@ async def test_back_on_the_disks_the_voters_begin_with_it(etcd: Servers, tmp_pat
 @pytest.mark.parametrize(
     ("log", "here", "reason"),
     [
-        (ETCD, ETCD, "the log is in etcd, as synod.conf says; to move it set Log=embedded on every node"),
-        (ETCD, EMBEDDED, "'b' is not ready: set Log=etcd and the section [Etcd] in its synod.conf as here"),
+        (ETCD, ETCD, "the log is already in etcd, as set in synod.conf; to migrate it, set Log=embedded on"),
+        (ETCD, EMBEDDED, "'b' is not ready: set Log=etcd in its synod.conf, copy this node's [Etcd]"),
     ],
 )
 async def test_nothing_moves_before_all_are_ready(
@@ -123,7 +123,7 @@ async def test_nothing_moves_before_all_are_ready(
 def test_settings_that_contradict_the_cluster_are_told_in_one_line(etcd: Servers, tmp_path: Path) -> None:
     machine = Machine(tmp_path, NAMES[0], etcd)
     assert contradiction(machine.settings, machine.membership) == (
-        "synod.conf says Log=etcd, but the cluster 'demo' keeps its log on its nodes, and so does this "
-        "node, until 'synodctl log migrate' moves it"
+        "synod.conf has Log=etcd, but the cluster 'demo' keeps its log on its nodes; this node uses "
+        "that log until you run 'synodctl log migrate'"
     )
     assert contradiction(machine.settings, replace(machine.membership, log=ETCD)) == ""

@@ -155,12 +155,12 @@ def test_an_operator_s_confirmation_is_void_once_the_node_was_heard(log: Log) ->
         command = Fenced(node=B, boot=row.boot, proof=Proof.OPERATOR, by=A, since=since)
         return log.add(command).refusal
 
-    assert "it has been reachable meanwhile" in word(log.state.nodes[B].since)
+    assert "was reachable in the meantime" in word(log.state.nodes[B].since)
     for state in (NodeState.LOST, NodeState.UNMANAGED, NodeState.LEAVING):
         boot = "" if state is NodeState.LOST else log.state.nodes[B].boot
         log.add(SetNode(node=B, state=state, boot=boot))
         assert log.state.nodes[B].state is state
-        assert "it has been reachable meanwhile" in word(log.state.nodes[B].since - 1)
+        assert "was reachable in the meantime" in word(log.state.nodes[B].since - 1)
         assert word(log.state.nodes[B].since) == ""
         assert log.state.nodes[B].state is NodeState.FENCED
         log.add(SetNode(node=B, state=NodeState.ONLINE, boot=log.state.nodes[B].boot + "+1"))

@@ -103,7 +103,7 @@ def test_a_unit_that_the_nodes_disagree_about_from_the_start_cannot_be_requested
 def test_boot_sets_the_desired_state_only_where_there_is_none(log: Log) -> None:
     assert not log.start(DB, only_if_absent=True).refusal
     log.stop(DB)
-    assert "already to be stopped" in log.start(DB, only_if_absent=True).refusal
+    assert "is already stopped" in log.start(DB, only_if_absent=True).refusal
     assert log.state.rows[DB].desired is Desired.STOPPED
 
 
@@ -111,7 +111,7 @@ def test_a_late_request_counts_only_against_an_unchanged_row(log: Log) -> None:
     log.start(DB)
     revision = log.state.rows[DB].revision
     assert not log.stop(DB, revision=revision).refusal
-    assert "somebody else changed" in log.start(DB, revision=revision).refusal
+    assert "a newer request for" in log.start(DB, revision=revision).refusal
 
 
 def test_a_start_forgives_a_failure_and_a_stop_forgets_a_move(log: Log) -> None:

@@ -51,7 +51,7 @@ def test_a_plan_from_another_revision_is_void(log: Log) -> None:
     log.start(DB)
     order = NewGrant(unit=DB, instance=0, node=A)
     stale = Plan(revision=log.state.revision - 1, grants=(order,), revokes=())
-    assert "computed from revision" in log.add(stale).refusal
+    assert "the plan is for revision" in log.add(stale).refusal
     assert log.state.rows[DB].grants == {}
 
 
@@ -184,10 +184,10 @@ def test_failures_are_forgotten_unless_another_one_came(log: Log) -> None:
     fail(log, A)
     fail(log, A)
     refused = log.add(ForgetFailures(unit=DB, node=A, count=1))
-    assert refused.refusal == "'db.service' did not fail 1 times on 'a'"
+    assert refused.refusal == "the fail count of 'db.service' on 'a' is not 1"
     assert log.add(ForgetFailures(unit=DB, node=A, count=2)).units == (DB,)
     assert log.state.rows[DB].fail_counts == {}
-    assert "did not fail" in log.add(ForgetFailures(unit=APP, node=A, count=2)).refusal
+    assert "on 'a' is not 2" in log.add(ForgetFailures(unit=APP, node=A, count=2)).refusal
 
 
 def test_a_node_that_is_removed_is_nobody_s_home(log: Log) -> None:
@@ -217,11 +217,11 @@ def test_attributes_that_are_refused(log: Log) -> None:
 
     assert refusal(node="c") == "'c' is not a node of this cluster"
     assert refusal(name="role") == "the attribute 'role' is built in"
-    assert refusal(name="a b") == "'a b=r1' is not an attribute and its value"
-    assert refusal(value="a b") == "'rack=a b' is not an attribute and its value"
+    assert refusal(name="a b") == "'a b=r1' has an invalid attribute name or value"
+    assert refusal(value="a b") == "'rack=a b' has an invalid attribute name or value"
     for number in range(ATTRIBUTES_MAX):
         assert not refusal(name=f"x{number}")
-    assert refusal() == f"'a' has {ATTRIBUTES_MAX} attributes already"
+    assert refusal() == f"'a' already has the maximum of {ATTRIBUTES_MAX} attributes"
     assert not refusal(name="x7", value="other")
     assert not refusal(value="")
 

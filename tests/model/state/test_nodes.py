@@ -18,12 +18,12 @@ def test_the_first_entry_founds_the_cluster_and_its_first_node() -> None:
 
 
 def test_a_cluster_is_founded_once(log: Log) -> None:
-    assert "already the cluster 'demo'" in log.add(found("other")).refusal
+    assert "already initialized as 'demo'" in log.add(found("other")).refusal
     assert log.state.cluster == "demo"
 
 
 def test_a_token_admits_one_node_once(log: Log) -> None:
-    assert "unknown or was used already" in log.add(join(C)).refusal
+    assert "unknown or already used" in log.add(join(C)).refusal
     log.add(AddToken(token="u", secret_hash=SECRET))
     assert "unknown" in log.add(join(C, "u", b"guess")).refusal
     assert "'b' is taken" in log.add(join(B, "u")).refusal

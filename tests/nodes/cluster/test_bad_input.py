@@ -116,11 +116,11 @@ def test_tokens_that_do_not_open(cluster: Cluster, other: str) -> None:
     token = cluster.ok("node1", "synodctl", "token")
     name, secret, authority = token.split(".")
     wrong = ".".join((name, secret[::-1], authority))
-    assert "unknown or was used already" in join(cluster, "node4", ExitStatus.REFUSED, "node1", wrong)
+    assert "unknown or already used" in join(cluster, "node4", ExitStatus.REFUSED, "node1", wrong)
     assert "token" in join(cluster, "node4", ExitStatus.USAGE, "node1", "garbage")
     assert "another cluster" in join(cluster, "node4", ExitStatus.REFUSED, "node1", other)
     # A member of another cluster, and a founder over its own.
-    assert "in cluster 'other'" in join(cluster, "node5", ExitStatus.REFUSED, "node1", token)
+    assert "of cluster 'other', but" in join(cluster, "node5", ExitStatus.REFUSED, "node1", token)
     line = refused(cluster, "node1", ExitStatus.REFUSED, "init", "--name", "other")
     assert line == "this node is a member of cluster 'test'; leave it first with: synodctl leave"
     assert cluster.ask("node4", "status")[0] == ExitStatus.NOT_CONFIGURED
@@ -128,7 +128,7 @@ def test_tokens_that_do_not_open(cluster: Cluster, other: str) -> None:
     cluster.ok("node4", "synodctl", "join", "node1", "--token", token)
     cluster.ok("node4", "synodctl", "join", "node1", "--token", token)  # the same again is harmless
     cluster.ok("node4", "synodctl", "leave")
-    assert "unknown or was used already" in join(cluster, "node4", ExitStatus.REFUSED, "node1", token)
+    assert "unknown or already used" in join(cluster, "node4", ExitStatus.REFUSED, "node1", token)
     cluster.wait(
         lambda: cluster.run("node1", "synodctl", "remove", "node4").returncode == 0, "node4 is forgotten"
     )

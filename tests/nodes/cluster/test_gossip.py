@@ -68,7 +68,7 @@ def test_a_frozen_agent_is_suspected_by_all_and_suspects_nobody_when_it_goes_on(
     cluster.settle()
     assert [accusers(cluster, by, of) for by in NODES for of in NODES] == [[]] * 9
     said = cluster.ok("node3", "journalctl", "-b", "-o", "cat", "--no-pager", "-u", "synod.service")
-    assert "stood still" in said
+    assert "This agent was stalled" in said
 
 
 def test_a_node_that_is_short_of_cpu_is_not_lost_and_keeps_its_units(running: Cluster) -> None:
@@ -106,7 +106,7 @@ def test_a_node_whose_own_link_is_down_accuses_nobody(cluster: Cluster) -> None:
     try:
         cluster.wait(lambda: accusers(cluster, "node1", "node3"), "node3 is missed", timeout=SUSPICION_SEC)
         cluster.wait(
-            lambda: "down: suspecting no peer"
+            lambda: "is down; not suspecting any peer"
             in cluster.ok("node3", "journalctl", "-b", "-o", "cat", "--no-pager", "-u", "synod.service"),
             "node3 knows why",
         )

@@ -152,7 +152,7 @@ def test_a_longer_lease_outlasts_a_slow_reload_and_ends_all_the_same(patient: Cl
     patient.lab.write("node2", GENERATOR, f"#!/bin/sh\nsleep {LEASE_SEC + 2}\n")
     patient.ok("node2", "chmod", "755", GENERATOR)
     patient.ok("node2", "systemctl", "daemon-reload")
-    advice = "One that takes about 15s resets this node"
+    advice = "A reload of about 15s would reset this node"
     patient.wait(lambda: advice in patient.journal("node2", "-u", "synod.service"), "the agent warns")
     time.sleep(2)  # it is pinged again
     assert (patient.invocation("node2", "web.service"), patient.states()["node2"]) == (web, "online")

@@ -434,7 +434,7 @@ def test_a_join_behind_a_firewall_says_that_the_log_has_not_come(booted: Cluster
     booted.ok("node5", "synodctl", "leave")
     booted.ok("node4", "synodctl", "leave")
     assert joined.returncode == 0
-    assert "has not got the cluster's log yet" in joined.stderr
+    assert "has not received the cluster's log yet" in joined.stderr
 
 
 # Templates and other types

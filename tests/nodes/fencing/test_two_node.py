@@ -26,7 +26,7 @@ def booted(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         fence.install(lab, "TimeoutSec=6s")
         cluster = Cluster(lab, PAIR)
         first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
-        assert "or two with fence devices for each other" in first.stderr
+        assert "or two nodes with fence devices for each other" in first.stderr
         cluster.ok("node2", *first.stdout.split())
         for node in PAIR:
             install(lab, node)

@@ -28,10 +28,10 @@ def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         cluster = Cluster(lab, PAIR)
         first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
         assert first.returncode == 0
-        assert "Failover needs three nodes, or two and a third with --role witness" in first.stderr
+        assert "Failover needs three nodes, of which one may be a witness (--role witness)" in first.stderr
         second = cluster.run("node2", *first.stdout.split())
         assert second.returncode == 0
-        assert "Two nodes are no failover pair" in second.stderr
+        assert "Two nodes alone do not provide failover" in second.stderr
         cluster.settle()
         yield cluster
         for unit in ("db", "web"):

@@ -164,7 +164,7 @@ def refusal(cluster: Cluster) -> str:
 def test_the_log_moves_both_ways_and_nothing_else_does(trio: Cluster) -> None:
     trio.ok("node1", "synodctl", "set-attribute", "node2", "rack", "7")
     before = [copies(trio.lab, unit)[-1].run for unit in ("db", "web")]
-    assert "the log is in etcd, as synod.conf says; to move it set Log=embedded" in refusal(trio)
+    assert "already in etcd, as set in synod.conf; to migrate it, set Log=embedded" in refusal(trio)
     for log in ("embedded", "etcd"):
         for node in NODES[:2]:
             configure(trio, node, log=log)

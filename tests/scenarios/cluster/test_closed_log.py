@@ -11,7 +11,7 @@ from synod.model.snapshot import decode_state
 from synod.sim.world import World
 from tests.scenarios.helpers import DB, SEC, cluster, synodctl, systemctl, u
 
-MOVING = "the cluster's log is moving; try again in a moment"
+MOVING = "the cluster's log is being migrated; try again in a moment"
 
 
 @pytest.fixture

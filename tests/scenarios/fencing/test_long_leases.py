@@ -111,4 +111,4 @@ def test_a_proof_computed_with_the_shorter_lease_is_refused() -> None:
     longer = SetNode(node=B, state=NodeState.ONLINE, boot=row.boot, lease_usec=2 * LONG)
     for command in (longer, replace(lost, since=None)):
         assert not state.apply(command, state.applied + 1).refusal
-    assert "has come back" in state.apply(proof, state.applied + 1).refusal
+    assert "has returned since" in state.apply(proof, state.applied + 1).refusal

@@ -123,7 +123,7 @@ class Handlers:
         await self._agent.begun()
         member = self._agent.member
         if verb not in WAITER_VERBS or (unit and not is_unit_name(unit)):
-            client.answer(2, f"'{verb} {unit}' is not a question of synod-wait")
+            client.answer(2, f"'{verb} {unit}' is not a valid synod-wait request")
         elif self._agent.degraded_mode is not None:
             self._agent.degraded_mode.answer(client, verb)
         elif member is None:
@@ -237,7 +237,7 @@ class Handlers:
             return {unit: asdict(times) for unit, times in known.items() if times is not None}
         node = member.node
         if not node.log_core.quorate:
-            raise NotQuorateError("no majority of voters answers; nothing can be planned")
+            raise NotQuorateError("the cluster has no quorum, so no plan can be computed")
         units = _units(params)
         active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_surely(unit)).is_up]
         return {"node": node.view.me, "image": _image(node.state), "active": active}
@@ -360,12 +360,12 @@ def _property(name: str, value: str) -> requests.PropertyRequest:
 def _ticket(params: Params) -> str:
     text = _text(params, "ticket")
     if not is_ticket_name(text):
-        raise UsageError(f"'{text}' is not the name of a ticket")
+        raise UsageError(f"'{text}' is not a ticket name")
     return text
 
 
 def _verb(params: Params) -> TicketVerb:
     text = _text(params, "verb")
     if text not in tuple(TicketVerb):
-        raise UsageError(f"'{text}' is not an operation on a ticket")
+        raise UsageError(f"'{text}' is not a ticket operation")
     return TicketVerb(text)

@@ -43,7 +43,7 @@ class ActivationFilter:
             await self._activation.refuse_callers(unit, effect.text)
             for trigger in await self._activation.askers(unit):
                 self._journal.send(
-                    f"Stopping '{trigger}', which would ask for '{unit}' without end: {effect.text}; "
+                    f"Stopping '{trigger}', which would trigger '{unit}' endlessly: {effect.text}; "
                     + _advice(trigger, effect),
                     priority=Priority.WARNING,
                     message_id=MessageId.TRIGGER_STOPPED,
@@ -58,5 +58,5 @@ class ActivationFilter:
 def _advice(trigger: UnitName, effect: TurnAway) -> str:
     if effect.is_elsewhere:
         both = f"annotate '{trigger}' too, and give '{effect.unit}' ColocateWith={trigger}"
-        return f"to have them on one node, {both}"
-    return f"when it can run: systemctl start {trigger}"
+        return f"to run both on the same node, {both}"
+    return f"when '{effect.unit}' can start again, run: systemctl start {trigger}"

@@ -109,7 +109,7 @@ def _passed_socket(path: Path) -> socket.socket | None:
     if count == 0:
         return None
     if count < 0:
-        raise ConfigError(f"cannot take the socket that LISTEN_FDS announces: {os.strerror(-count)}")
+        raise ConfigError(f"cannot use the socket passed in LISTEN_FDS: {os.strerror(-count)}")
     # The agent executes itself anew after a move of the log, and must then find descriptor and variables.
     os.set_inheritable(LISTEN_FDS_START, True)
     if count == 1 and stat.S_ISSOCK(os.fstat(LISTEN_FDS_START).st_mode):

@@ -173,8 +173,8 @@ class JobRunner:
             await self._manager.ping(PING_USEC)
         except SynodError:
             return (
-                "the message bus of this node, or PID 1, does not answer: units run on, and what the "
-                "cluster starts or stops here waits; look at: systemctl status dbus.service"
+                "the message bus or PID 1 of this node does not answer: units keep running, but the "
+                "cluster cannot start or stop units here; check: systemctl status dbus.service"
             )
         return ""
 

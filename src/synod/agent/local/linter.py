@@ -30,7 +30,7 @@ async def lint(argv: Sequence[str] = VERIFY, seconds: float = VERIFY_SEC) -> lis
         )
         rows = json.loads(ended.stdout if isinstance(ended, Ended) else "")
     except (OSError, ValueError):
-        _logger.warning("Cannot check the annotations, ignoring; try: synodctl verify")
+        _logger.warning("Cannot check the annotations, ignoring. To check them, run: synodctl verify")
         return []
     serious = (row for row in rows if row["severity"] != Severity.INFO)
     return [Finding(**row | {"severity": Severity(row["severity"])}) for row in serious]

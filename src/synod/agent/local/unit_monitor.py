@@ -76,10 +76,10 @@ class Reloads:
             self._advised = seconds
             cure = f"set LeaseSec={seconds} or more in synod.conf(5)"
             if seconds * USEC_PER_SEC > LEASE_MAX:
-                cure = "give it a fence device, see synod.fence(5)"
+                cure = "configure a fence device for this node, see synod.fence(5)"
             text = (
-                f"A daemon-reload took {(now - began) / USEC_PER_SEC:.1f} s. One that takes about"
-                f" {format_span(lease)} resets this node while it runs exclusive units; {cure}."
+                f"A daemon-reload took {(now - began) / USEC_PER_SEC:.1f} s. A reload of about"
+                f" {format_span(lease)} would reset this node while it runs exclusive units; {cure}."
             )
             self._journal.send(
                 text, priority=Priority.WARNING, message_id=MessageId.SLOW_RELOAD, SYNOD_REASON=text
@@ -229,7 +229,7 @@ class UnitMonitor:
         self._complain((text, None) for text in self._generated.problems())
         if check.restored or check.ungated:
             names = ", ".join((*check.restored, *check.ungated))
-            text = f"The generator left {names} without a gate; its last good drop-ins are back in place."
+            text = f"The generator left {names} without a gate; the last good drop-ins were restored."
             self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
         specs = await self._specs()
         exclusive = [spec.unit for spec in specs if spec.is_exclusive]

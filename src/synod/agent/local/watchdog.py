@@ -51,12 +51,12 @@ RETRY_SEC: Final = 0.01
 """Between two attempts while the queue of PID 1's socket is full."""
 PINGS_PER_QUERY: Final = 10
 """Pings, two a second, between two queries on the bus; an unanswered query is reported."""
-SILENCE: Final = "units run on, and what the cluster starts or stops on this node waits for it."
+SILENCE: Final = "units keep running, but the cluster cannot start or stop units on this node."
 
 
 def reset_machine() -> None:
     """Restart at once, as reboot(2) does: without a stop, and without writing back what is cached."""
-    text = "PID 1 does not answer, and has not reset this node when its lease was over: resetting it now."
+    text = "The lease of this node has expired, but PID 1 did not reset the node. Resetting it now."
     teller = threading.Thread(target=_logger.critical, args=(text,), daemon=True)
     teller.start()  # who writes the journal may stand still as well
     teller.join(TOLD_SEC)

@@ -34,19 +34,19 @@ _ROLES: Final = {"": RequestedRole.AUTOMATIC, "automatic": RequestedRole.AUTOMAT
                  "voter": RequestedRole.VOTER,
                  "satellite": RequestedRole.SATELLITE, "witness": RequestedRole.WITNESS}  # fmt: skip
 FOUNDER_NOTE: Final = (
-    "Failover needs three nodes, or two and a third with --role witness, or two with fence devices for "
-    "each other: two alone cannot tell a lost node from a broken link."
+    "Failover needs three nodes, of which one may be a witness (--role witness), or two nodes with fence "
+    "devices for each other. Two nodes alone cannot distinguish a lost node from a broken link."
 )
-WITNESS_NOTE: Final = "This witness votes as soon as there are two nodes to decide between."
+WITNESS_NOTE: Final = "This witness gets a vote as soon as the cluster has two other nodes."
 PAIR_NOTE: Final = (
-    "Two nodes are no failover pair: only one has a vote, and without it the other takes nothing over. "
-    "A third node, or one with --role witness, or a fence device on each for the other (synod.fence(5)) "
-    "makes either of them expendable."
+    "Two nodes alone do not provide failover: only one of them votes, and if that node fails, the other "
+    "cannot take over its units. To tolerate the loss of either node, add a third node or a witness "
+    "(--role witness), or give each node a fence device for the other (synod.fence(5))."
 )
 """Two nodes cannot take over from each other without a witness or a device (safety rule 7.4)."""
 UNHEARD_NOTE: Final = (
-    "It has not got the cluster's log yet, and starts no annotated unit until it has. "
-    "Can the other nodes reach its port? Look at: synodctl status"
+    "This node has not received the cluster's log yet, and starts no annotated unit until then. "
+    "Check that the other nodes can reach its port, and run: synodctl status"
 )
 _ANYWHERE = "192.0.2.1"
 """A documentation address (RFC 5737): asking for the route to it sends nothing."""
@@ -151,7 +151,7 @@ class JoinAuthorizer:
             )
         authority = load_authority(self._files.keys)
         if authority is None:
-            raise RefusedError("this node may not issue certificates; join by way of a voter's address")
+            raise RefusedError("this node cannot issue certificates; use the address of a voter to join")
         certificate = issue(authority, request.node, request.request_pem, (request.address,))
         admit = Admit(
             token=request.token_id, secret_hash=hash_secret(request.secret), node=request.node,
@@ -196,7 +196,7 @@ def own_address(towards: str | None) -> str:
         else:
             address = str(probe.getsockname()[0])
     if not address or address.startswith("127.") or address == "::1":
-        raise UsageError("cannot tell which address the other nodes should use; give it with --address")
+        raise UsageError("cannot determine this node's address; specify it with --address")
     return address
 
 

@@ -79,7 +79,7 @@ class GossipKeyring:
         try:
             is_news = self._keys.take(data)
         except MalformedError as error:
-            _logger.warning("Keys of '%s' not understood, ignoring: %s", peer, error)
+            _logger.warning("Cannot decode the gossip keys from '%s', ignoring: %s", peer, error)
             return
         if is_news:
             self._use()
@@ -255,12 +255,12 @@ class GossipService:
             case effects.SendPacket(peer=peer, messages=messages):
                 self._endpoint.send(peer, encode_gossip(messages))
             case effects.StatusChanged(peer=peer, status=status, accusers=accusers):
-                said = f" by {', '.join(accusers)}" if accusers else ""
-                _logger.info("Gossip status of '%s': %s%s.", peer, status.value, said)
+                source = f" (reported by {', '.join(accusers)})" if accusers else ""
+                _logger.info("Gossip status of '%s' changed to '%s'%s.", peer, status.value, source)
             case effects.Refuted(accuser=accuser):
                 _logger.info("'%s' suspected this node; refuting the suspicion.", accuser)
             case effects.NodeStalled(span=span):
-                _logger.info("This agent stood still for %.1f s.", span / USEC_PER_SEC)
+                _logger.info("This agent was stalled for %.1f s.", span / USEC_PER_SEC)
             case effects.DatagramsBlocked(peer=peer, is_blocked=is_blocked):
                 self._report_blocked(peer, is_blocked=is_blocked)
             case _:
@@ -268,10 +268,10 @@ class GossipService:
 
     def _report_blocked(self, peer: NodeName, *, is_blocked: bool) -> None:
         text = (
-            f"Datagrams (UDP) do not pass between this node and '{peer}', although its stream does; "
-            "look at firewalls."
+            f"UDP datagrams do not pass between this node and '{peer}', although TCP works; "
+            "check the firewalls."
             if is_blocked
-            else f"Datagrams (UDP) pass between this node and '{peer}' again."
+            else f"UDP datagrams pass between this node and '{peer}' again."
         )
         self._journal.send(
             text,

@@ -43,7 +43,7 @@ class LinkMonitor:
         try:
             kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
         except OSError as error:
-            _logger.warning("Cannot watch this node's links, ignoring: %s", error.strerror)
+            _logger.warning("Cannot monitor this node's network links, ignoring: %s", error.strerror)
             return
         with kernel:
             kernel.bind((0, _GROUPS))
@@ -69,15 +69,14 @@ class LinkMonitor:
         try:
             found = await asyncio.to_thread(is_running, self._address)
         except OSError as error:
-            _logger.warning("Cannot look at this node's links, ignoring: %s", error)
+            _logger.warning("Cannot read the state of this node's network links, ignoring: %s", error)
             return
         self._was_seen = self._was_seen or found is not None
         is_up = bool(found) or not self._was_seen
         if is_up is not self._is_up:
             self._is_up = is_up
-            _logger.warning(
-                "The link of %s is %s.", self._address, "up again" if is_up else "down: suspecting no peer"
-            )
+            state = "up again" if is_up else "down; not suspecting any peer until it is up again"
+            _logger.warning("The network link of %s is %s.", self._address, state)
             self._changed(is_up)
 
 

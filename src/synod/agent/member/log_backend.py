@@ -79,8 +79,8 @@ def contradiction(settings: Settings, membership: Membership) -> str:
     if settings.log == membership.log:
         return ""
     return (
-        f"synod.conf says Log={settings.log}, but the cluster '{membership.cluster}' keeps its log "
-        f"{PLACES[membership.log]}, and so does this node, until 'synodctl log migrate' moves it"
+        f"synod.conf has Log={settings.log}, but the cluster '{membership.cluster}' keeps its log "
+        f"{PLACES[membership.log]}; this node uses that log until you run 'synodctl log migrate'"
     )
 
 
@@ -92,7 +92,7 @@ def prefix_of(settings: Settings, membership: Membership) -> str:
 def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Gateway:
     """Return the way to etcd; raise ConfigError when the settings do not name one that can be used."""
     if not settings.endpoints:
-        raise ConfigError("synod.conf does not say where etcd is: set [Etcd] Endpoints=")
+        raise ConfigError("no etcd endpoint is configured; set [Etcd] Endpoints= in synod.conf")
     urls = [urlsplit(url) for url in settings.endpoints.split()]
     endpoints = [Endpoint(url.hostname or "", url.port or 0) for url in urls]
     return Gateway(endpoints, _tls_context(settings) if urls[0].scheme == "https" else None, answered)
@@ -185,7 +185,7 @@ def _open_cache(
     """
 
     def failed(seq: int, reason: str) -> None:
-        _logger.warning("This node keeps no record of the log any more: %s", reason)
+        _logger.warning("Cannot write the local cache of the etcd log, continuing without it: %s", reason)
         feed(PersistFailed(seq=seq, reason=reason))
 
     identity = membership.record_identity
@@ -202,14 +202,14 @@ def _open_cache(
             return opened()
         except StorageError as error:
             fault = str(error).removesuffix(f"; {CURE}")
-            _logger.warning("This node begins without its record of the log: %s", fault)
+            _logger.warning("Discarding the local cache of the etcd log: %s", fault)
     try:
-        with reporting(f"beginning '{files.record}' anew"):
+        with reporting(f"recreating '{files.record}'"):
             remove_tree(files.record)
             create_log(files.record, identity)
         return opened()
     except StorageError as error:
-        _logger.warning("This node keeps no record of the log: %s", error)
+        _logger.warning("Cannot create the local cache of the etcd log, continuing without it: %s", error)
         return None
 
 
@@ -222,6 +222,6 @@ def _tls_context(settings: Settings) -> ssl.SSLContext:
         if file:
             context.load_cert_chain(file, settings.key_file or None)
     except OSError as error:
-        text = f"'{file}', which synod.conf names for etcd, cannot be used: {explain(error)}"
+        text = f"cannot use '{file}' from the [Etcd] section of synod.conf: {explain(error)}"
         raise ConfigError(text) from None
     return context

@@ -70,7 +70,7 @@ class Etcd:
         try:
             return parse_response(answered.body)
         except MalformedError as error:
-            raise IndefiniteError(f"etcd's answer is not understood: {error}") from None
+            raise IndefiniteError(f"cannot parse the response from etcd: {error}") from None
 
     async def close(self) -> None:
         """Hang up; nobody waits any more."""
@@ -121,7 +121,7 @@ class Migration:
                 except SynodError as error:
                     log = ""
                     if str(error) != trouble:
-                        _logger.warning("The log cannot move, retrying: %s", error)
+                        _logger.warning("Cannot migrate the log, retrying: %s", error)
                     trouble = str(error)
                 if log:
                     return self._moved(replace(self._next, log=log))
@@ -165,8 +165,8 @@ class Migration:
         if not self._is_ready:
             other = ETCD if here == EMBEDDED else EMBEDDED
             raise RefusedError(
-                f"the log is {PLACES[here]}, as synod.conf says; to move it set Log={other} on every node, "
-                "and restart the agents one after the other"
+                f"the log is already {PLACES[here]}, as set in synod.conf; to migrate it, set Log={other} "
+                "on every node and restart the agents one after the other"
             )
         before = await self._signs()
         await asyncio.sleep(3 * LOOK_SEC)
@@ -174,8 +174,8 @@ class Migration:
         for name in nodes:
             if after.get(name, 0) <= before.get(name, 0):
                 raise RefusedError(
-                    f"'{name}' is not ready: set Log={there} and the section [Etcd] in its synod.conf as "
-                    "here, restart its agent, and see that it reaches etcd"
+                    f"'{name}' is not ready: set Log={there} in its synod.conf, copy this node's [Etcd] "
+                    "section there, restart its agent, and check that it can reach etcd"
                 )
         return there
 

@@ -83,7 +83,7 @@ class MembershipFiles:
         except NotConfiguredError:
             raise LostError(f"'{self._facts}' is missing; {CURE}") from None
         if not is_node_name(membership.node):
-            raise LostError(f"'{self._facts}' is damaged: '{membership.node}' is no node name; {CURE}")
+            raise LostError(f"'{self._facts}' is damaged: '{membership.node}' is not a node name; {CURE}")
         return membership
 
     def save(self, membership: Membership) -> None:

@@ -170,7 +170,7 @@ class RunningMember:
         nodes = [name for name, row in self.node.state.nodes.items() if row.state is not NodeState.LEFT]
         for name, is_there in self._others().items():
             if name in nodes and not is_there:
-                raise RefusedError(f"'{name}' is not there: it has to move too; switch it on, or remove it")
+                raise RefusedError(f"'{name}' must be online for the migration; bring it back, or remove it")
         return await self._migration.require_ready(nodes)
 
     # Questions from inside the agent
@@ -251,7 +251,7 @@ class RunningMember:
                     self.feed(Forged(text=text))
             except StorageError as error:
                 if str(error) != trouble:
-                    _logger.warning("Cannot look after the gates, retrying: %s", error)
+                    _logger.warning("Cannot check or repair the gate files, retrying: %s", error)
                 trouble = str(error)
 
     async def _keep_members(self) -> None:

@@ -113,7 +113,7 @@ class Streams:
         if interval != self._pool.heartbeat_usec:
             self._pool.heartbeat_usec = interval
             reason = "the cluster has fence devices" if has_devices else "no node has a fence device"
-            _logger.info("Heartbeats go every %d ms now: %s.", interval // USEC_PER_MSEC, reason)
+            _logger.info("Sending heartbeats every %d ms, because %s.", interval // USEC_PER_MSEC, reason)
 
     def offer_keys(self, peer: NodeName, data: bytes) -> None:
         """Hand gossip keys to a peer, or drop them when there is no stream."""
@@ -154,7 +154,7 @@ class Streams:
         try:
             message = decode_message(data)
         except MalformedError as error:
-            _logger.warning("Message of '%s' not understood, ignoring: %s", peer, error)
+            _logger.warning("Cannot decode a message from '%s', ignoring: %s", peer, error)
             return
         self._feed(Received(peer=peer, message=message))
 
@@ -172,4 +172,4 @@ class Streams:
         """Log the first callers that were turned away."""
         self._refusals += 1
         if self._refusals <= REFUSALS_LOGGED_MAX:
-            _logger.warning("Turned away %s: %s", address, reason)
+            _logger.warning("Refused a connection from %s: %s", address, reason)
