@@ -124,7 +124,7 @@ class _Compiler:
         decode: dict[int, _Convert] = {}
         for cls in classes:
             if cls not in self._tags:
-                raise TypeError(f"{where}: {cls.__name__} is one of several and needs a tag")
+                raise TypeError(f"{where}: {cls.__name__} needs a tag, because other types are possible too")
             write, decode[self._tags[cls]] = self._dataclass(cls)
             encode[cls] = _tagging(self._tags[cls], write)
         return _Shape(encode=encode, decode={list: _tag_reader(decode)})
@@ -153,7 +153,7 @@ class _Compiler:
         if len(candidates) > 1 or (candidates and candidates[0] is not cls):
             return self.tagged(candidates, where)
         if not dataclasses.is_dataclass(cls):
-            raise TypeError(f"{where}: {cls.__name__} cannot be encoded, nor is a subclass registered")
+            raise TypeError(f"{where}: {cls.__name__} cannot be encoded and has no registered subclass")
         write, read = self._dataclass(cls)
         return _Shape(encode={cls: write}, decode={list: read})
 
@@ -171,7 +171,7 @@ class _Compiler:
             shapes.append(self.tagged(classes, where))
         for shape in shapes:
             if decode.keys() & shape.decode.keys():
-                raise TypeError(f"{where}: members of the union cannot be told apart")
+                raise TypeError(f"{where}: members of the union have the same MessagePack type")
             encode.update(shape.encode)
             decode.update(shape.decode)
         return _Shape(encode=encode, decode=decode)
@@ -253,7 +253,7 @@ def _enum(cls: type[Enum], where: str) -> _Shape:
     def read(value: object) -> object:
         member = members.get(value)
         if member is None:
-            raise MalformedError(f"{value!r:.40} is no {cls.__name__}")
+            raise MalformedError(f"{value!r:.40} is not a valid {cls.__name__}")
         return member
 
     def write(value: object) -> object:

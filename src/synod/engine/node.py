@@ -160,7 +160,7 @@ class Node:
             if not self._advance():
                 self._components_deadline = self._components.deadline
                 return self.view.outbox.take()
-        raise AssertionError("the node does not come to rest")
+        raise AssertionError(f"the step has not converged after {ROUNDS_MAX} rounds")
 
     # Events
 
@@ -205,7 +205,10 @@ class Node:
             case events.SnapshotPersisted(index=index):
                 self._log.post(log_events.SnapshotPersisted(index=index))
             case events.PersistFailed(seq=seq, reason=reason):
-                text = f"it cannot be written ({reason}), and this node votes no more"
+                text = (
+                    f"a write failed ({reason}), so this node has stopped voting; repair the disk and "
+                    "restart synod.service"
+                )
                 self._log.post(log_events.PersistFailed(seq=seq, reason=text))
             case Answered():
                 self._log.post(event)

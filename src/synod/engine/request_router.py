@@ -134,9 +134,8 @@ class RequestRouter:
                 self._confirming[client] = request
             case _:
                 if not self._is_quorate():
-                    self._reply(
-                        client, ExitStatus.NOT_QUORATE, "no majority of voters answers; nothing was changed"
-                    )
+                    text = "no quorum: this node cannot reach a majority of the voters; nothing was changed"
+                    self._reply(client, ExitStatus.NOT_QUORATE, text)
                 else:
                     self._handle_quorate(client, request)
 
@@ -187,7 +186,7 @@ class RequestRouter:
                 continue
             del self._admitting[client]
             if not is_available:
-                text = f"'{request.node}' is still a member of the log; try again in a moment"
+                text = f"the removal of the earlier node '{request.node}' is not complete; try again shortly"
                 self._reply(client, ExitStatus.REFUSED, text)
                 continue
             command = Join(
@@ -225,7 +224,7 @@ class RequestRouter:
             "" if is_another_try else self._start_check.eligibility.obstacle(request.unit, request.node)
         )
         if row.spec is not None and row.spec.instances != 1:
-            text = f"'{request.unit}' has several instances, and only one can be moved; drain a node instead"
+            text = f"'{request.unit}' cannot be moved: it does not have Instances=1; drain a node instead"
             self._reply(client, ExitStatus.REFUSED, text)
         elif obstacle:
             text = f"'{request.unit}' may not run on '{request.node}': {obstacle}"
@@ -233,7 +232,8 @@ class RequestRouter:
         elif row.grant_on(request.node) is None and (lack := stranded(self._view.state, request.unit)):
             dependent, provider = lack
             text = (
-                f"'{dependent}' would not come back: it needs '{provider}', which is down; start that first"
+                f"'{dependent}' could not start again after the move: it needs '{provider}', which is down; "
+                f"start '{provider}' first"
             )
             self._reply(client, ExitStatus.REFUSED, text)
         else:
@@ -260,7 +260,7 @@ class RequestRouter:
         elif name == view.me or name in view.connected:
             self._reply(client, ExitStatus.REFUSED, f"'{name}' is not off: this node is connected to it")
         else:
-            text = f"an administrator confirmed it on {view.me}"
+            text = f"an administrator ran synodctl confirm-off on {view.me}"
             command = Fenced(
                 node=name, boot=row.boot, proof=Proof.OPERATOR, by=view.me, text=text, since=row.since
             )
@@ -284,7 +284,7 @@ class RequestRouter:
     def _commit(self, client: int, command: Command) -> None:
         def settled(change: Change | None) -> None:
             if change is None:
-                text = "the log did not accept it in time; it may still take effect"
+                text = "the change was not committed in time but may still take effect; see: synodctl status"
                 self._reply(client, ExitStatus.OUTCOME_UNKNOWN, text)
             else:
                 self._reply(

@@ -94,15 +94,15 @@ def _reason(node: Node, row: Row) -> str:
     """Return where a unit runs or why it does not, and any disagreement between nodes about it."""
     text = _conflict(node, row) or node.start_check.evaluate(row.unit).text
     if row.spec is not None and not row.spec.is_managed and row.grants:
-        text = f"{text}; with Manage=no the cluster neither moves, stops nor recovers it"
+        text = f"{text}; with Manage=no the cluster does not move, stop or recover it"
     if row.is_frozen and row.grants:
-        text = f"{text}; it is not started again without {lack(row, node.state.tickets)}"
+        text = f"{text}; it cannot start again without {lack(row, node.state.tickets)}"
     others = adoption.differing(row, node.state.specs)
     if not others:
         return text
     have = "have" if len(others) > 1 else "has"
-    drift = f"{', '.join(others)} {have} another annotation and may not start it"
-    return f"{text}; {drift}; to choose that: synodctl adopt {row.unit} --from {others[0]}"
+    drift = f"{', '.join(others)} {have} a different annotation and cannot start the unit"
+    return f"{text}; {drift}; to use that annotation: synodctl adopt {row.unit} --from {others[0]}"
 
 
 def list_tickets(node: Node) -> list[Json]:
@@ -175,7 +175,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
         for name, score in node.start_check.eligibility.scores(unit).items()
     }
     is_paused = row.is_paused and bool(row.grants)
-    pause = "; the cluster is paused, and neither moves, stops nor recovers it" if is_paused else ""
+    pause = "; the cluster is paused and does not move, stop or recover it" if is_paused else ""
     return {"unit": unit, "text": f"{_reason(node, row)}{pause}", "nodes": scores}
 
 
@@ -215,8 +215,8 @@ def _warnings(node: Node) -> list[Json]:
         return [tie]
     if not node.log_core.quorate and not node.view.connected and len(nodes) > 1:
         return [
-            "no other member answers: look at the network; if this node was removed from its cluster while "
-            "it was off, forget the cluster with: synodctl leave --force"
+            "no other member can be reached; check the network, or, if this node was removed from the "
+            "cluster while it was off, delete its membership with: synodctl leave --force"
         ]
     running = sorted(
         name for name, row in nodes.items()
@@ -225,13 +225,13 @@ def _warnings(node: Node) -> list[Json]:
     stuck = [name for name in running if not is_survived(node.state, name, node.log_core.voters)]
     if len(running) < 2 or not stuck:
         return []
-    text = f"without {', '.join(stuck)} no majority of voters is left, and nothing is taken over"
+    text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum and cannot take over any units"
     if len(running) == PAIR:
         hint = (
-            "add a node, or one with: synodctl join --role witness; or give each a fence device for the "
-            "other, see synod.fence(5)"
+            "add a third node or a witness (synodctl join --role witness), or give each node a fence "
+            "device for the other (see synod.fence(5))"
         )
-        text = f"{' and '.join(running)} are no failover pair: {text}; {hint}"
+        text = f"{' and '.join(running)} are not a failover pair: {text}; {hint}"
     return [text]
 
 
@@ -243,10 +243,10 @@ def _tie(node: Node) -> str:
         return ""
     (other,) = others
     if node.log_core.partner is None:
-        return f"'{other}' has to be back first: it may have gone on alone while this node was off"
+        return f"waiting for '{other}' to return: it may have continued alone while this node was off"
     return (
-        f"'{other}' is unreachable and has to be fenced before this node continues alone; if it is "
-        f"certainly off: synodctl confirm-off {other} --yes"
+        f"'{other}' is unreachable and must be fenced before this node can continue alone; if you are sure "
+        f"that it is powered off, run: synodctl confirm-off {other} --yes"
     )
 
 

@@ -239,7 +239,7 @@ def test_a_full_disk_ends_a_vote_and_nothing_else(running: Cluster) -> None:
         running.ok("node1", "systemctl", "stop", "db.service")
         running.ok("node1", "systemctl", "start", "web.service")
         assert running.active("web.service") == ["node2"]
-        complaint = "this node votes no more"
+        complaint = "this node has stopped voting"
         for _ in range(COMMITS):
             assert running.ask("node1", "token")[0] == 0
         running.wait(lambda: complaint in running.since("node3", cursor), "node3's complaint")

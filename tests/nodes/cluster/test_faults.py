@@ -370,7 +370,9 @@ def test_a_minority_starts_nothing_and_says_why(running: Cluster) -> None:
         assert reason in running.journal("node1", "-u", "solo.service")
         refused = running.run("node1", "synodctl", "start", "solo.service")
         assert (refused.returncode, refused.stdout) == (8, "")
-        assert refused.stderr == "synodctl: no majority of voters answers; nothing was changed\n"
+        assert refused.stderr == (
+            "synodctl: no quorum: this node cannot reach a majority of the voters; nothing was changed\n"
+        )
         assert running.run("node1", "synodctl", "status").returncode == 8
         running.lab.heal()
         running.settle()

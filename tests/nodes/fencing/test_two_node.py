@@ -97,7 +97,7 @@ def test_a_cut_link_leaves_the_one_that_has_more_to_lose(tied: Cluster) -> None:
 
 def _waits_for(cluster: Cluster, node: str, other: str) -> bool:
     warnings = cluster.status(node).get("warnings", [])
-    return any(f"'{other}' has to be back first" in text for text in warnings)
+    return any(f"waiting for '{other}' to return" in text for text in warnings)
 
 
 def test_a_device_that_fails_needs_a_confirmation(tied: Cluster) -> None:

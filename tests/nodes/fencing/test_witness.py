@@ -57,11 +57,11 @@ def test_a_pair_a_witness_and_the_loss_of_either_node(trio: Cluster) -> None:
     place(trio, *PAIR)
     trio.ok("node1", "synodctl", "start", "--wait", "web.service")
     # Refused as a failover pair, with the reason.
-    warning = "node1 and node2 are no failover pair: without node1 no majority of voters is left"
+    warning = "node1 and node2 are not a failover pair: if node1 fails, the cluster loses its quorum"
     for node in PAIR:
         assert f"Warning: {warning}" in trio.ok(node, "synodctl", "status")
         shown = trio.ok(node, "synodctl", "bounds", "--no-legend").splitlines()
-        assert all("never" in line and "without node1 no majority" in line for line in shown)
+        assert all("never" in line and "if node1 fails, the cluster loses" in line for line in shown)
     # One more, which runs nothing.
     token = trio.ok("node2", "synodctl", "token")
     trio.ok(WITNESS, "synodctl", "join", "node1", "--token", token, "--role", "witness")

@@ -11,7 +11,10 @@ from synod.sim.world import Call, World
 from tests.scenarios.helpers import SEC, becomes, cluster, on, spec, synodctl, systemctl, u, where
 
 DB = on("db", "a", failure_limit=0)
-REFUSAL = "'{}.service' would not come back: it needs 'db.service', which is down; start that first"
+REFUSAL = (
+    "'{}.service' could not start again after the move: it needs 'db.service', which is down; "
+    "start 'db.service' first"
+)
 
 
 def running(*specs: UnitSpec) -> World:

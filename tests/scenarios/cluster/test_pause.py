@@ -50,7 +50,7 @@ def reason(world: World) -> str:
 
 def test_a_failed_unit_is_recovered_afterwards() -> None:
     world, home = paused(spec("db"), WEB, start="web")
-    assert "the cluster is paused, and neither moves, stops nor recovers it" in reason(world)
+    assert "the cluster is paused and does not move, stop or recover it" in reason(world)
     world[home].services.crash(u("db"))
     world.run(20 * SEC)
     assert where(world, "db") == ""

@@ -103,7 +103,7 @@ def test_frozen_it_runs_on_and_is_not_started_anew() -> None:
     synodctl(world, "a", MoveTo(unit=u("db"), node=NodeName("abc".replace(home, "")[0])))
     world.run(10 * SEC)
     assert where(world, "db") == home
-    assert "it is not started again without the ticket 'north'" in reason(world)
+    assert "it cannot start again without the ticket 'north'" in reason(world)
     world[home].services.crash(u("db"))
     world.run(10 * SEC)
     assert (where(world, "db"), row(world, "db").grants) == ("", {})
@@ -192,7 +192,7 @@ def test_an_annotation_stops_nothing() -> None:
         machine.reload({u("db"): DB})
     world.run(10 * SEC)
     assert where(world, "db") == home
-    assert "it is not started again without the ticket 'north'" in reason(world)
+    assert "it cannot start again without the ticket 'north'" in reason(world)
 
 
 def test_manage_no_counts_more() -> None:

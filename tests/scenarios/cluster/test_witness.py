@@ -34,7 +34,8 @@ def test_two_nodes_are_reported_as_no_failover_pair() -> None:
     world.run(3 * SEC)
     assert voters(world) == ("a",)
     (warning,) = status.status(node_of(world, "b"))["warnings"]  # type: ignore[misc, union-attr]
-    assert str(warning).startswith("a and b are no failover pair: without a no majority of voters is left")
+    expected = "a and b are not a failover pair: if a fails, the cluster loses its quorum"
+    assert str(warning).startswith(expected)
     assert "--role witness" in str(warning)
     (bound,) = status.list_bounds(node_of(world, "b"))
     assert bound["lease_of_leader_usec"] is None  # type: ignore[index, call-overload]

@@ -67,7 +67,7 @@ def test_nobody_takes_over_while_something_is_left(stuck: dict[str, int]) -> Non
     assert [grant.node for grant in row(world, "db").grants.values()] == ["b"]
     (text,) = alarms(world)
     assert text.startswith("'db.service' cannot be stopped on b: ")
-    assert text.endswith("; it is not started elsewhere before that is over.")
+    assert text.endswith("; it will not start on another node until it has stopped.")
     assert len(said(world["b"], MessageId.STOP_FAILED, "db")) == 1
     assert len([line for line in order.lines if line == "db deactivating b"]) < 15, "it is not hammered"
 
@@ -83,7 +83,7 @@ def test_its_node_is_reset(stuck: dict[str, int], home: str) -> None:
     becomes(world, lambda: where(world, "db") == "c", "db runs elsewhere", 20 * SEC)
     assert len(where(world, "web")) == 1
     assert world["b"].boots == 2 or not world["b"].is_on
-    assert "this node is reset (OnStopFailure=fence)" in alarms(world)[-1]
+    assert "this node will be reset (OnStopFailure=fence)" in alarms(world)[-1]
 
 
 def without_a_watchdog() -> World:
@@ -127,7 +127,7 @@ def test_it_is_not_reset_when_the_others_would_be_no_majority() -> None:
     assert call.status == 0
     world.run(20 * SEC)
     assert world["b"].boots == 1
-    assert "this node is not reset, for without it no majority of voters would be left" in alarms(world)[-1]
+    assert "this node will not be reset, because the cluster would lose its quorum" in alarms(world)[-1]
     world["c"].power_on()
     world.run_until(lambda: world["b"].boots == 2, "b is reset after all", 60 * SEC)
 
@@ -157,7 +157,7 @@ def test_why_names_the_leftover_processes() -> None:
     world.run(10 * SEC)
     found = status.why(node_of(world, "a"), u("db"))
     assert found is not None
-    assert "cannot be stopped on b: processes are left of it" in str(found["text"])
+    assert "cannot be stopped on b: processes remain in its control group" in str(found["text"])
 
 
 @pytest.mark.parametrize("home", "bc")
@@ -197,7 +197,7 @@ def test_no_node_is_reset_for_a_per_node_unit() -> None:
     synodctl(world, "a", StopUnits(unit=u("db"), is_waiting=False))
     world.run(20 * SEC)
     assert world["c"].boots == 1
-    assert alarms(world, "web")[-1].endswith("; what stops after it waits.")
+    assert alarms(world, "web")[-1].endswith("; units that must stop after it are waiting.")
 
 
 @pytest.mark.parametrize("count", [1, 2])

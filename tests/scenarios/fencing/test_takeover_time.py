@@ -119,7 +119,7 @@ def test_without_a_majority_nothing_is_taken_over() -> None:
     bound = bound_of(state, A)
     assert bound.worst is not None
     assert bound.worst_of_leader is None
-    assert bound.why_never == "without a no majority of voters is left: add a node, or a witness"
+    assert bound.why_never == "if a fails, the cluster loses its quorum; add a node or a witness"
     assert bound_of(state, A, B, C).worst_of_leader is not None
 
 

@@ -54,7 +54,7 @@ def stays_down(world: World, why: str) -> None:
 
 def test_a_failed_unit_is_not_recovered() -> None:
     world, home = running(ALONE)
-    assert "with Manage=no the cluster neither moves, stops nor recovers it" in reason(world)
+    assert "with Manage=no the cluster does not move, stop or recover it" in reason(world)
     world[home].services.crash(u("db"))
     stays_down(world, f"db.service failed on {home}")
 

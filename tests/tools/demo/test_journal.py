@@ -84,7 +84,7 @@ def test_what_the_agent_says_of_a_node_becomes_a_mark() -> None:
     lost, fenced = MessageId.NODE_LOST.value, MessageId.NODE_FENCED.value
     text = "\n".join((
         entry(5, "", lost, "'node2' is lost: its heartbeats timed out."),
-        entry(9, "", fenced, "'node2' runs nothing any more: a fence device confirmed it ('lab': off)."),
+        entry(9, "", fenced, "'node2' is fenced: a fence device confirmed it ('lab': off)."),
         entry(9, "", fenced, "a text that nobody expected")))
 
     assert [(found.usec, found.node, found.change, found.reason) for found in journal.marks(text)] == [

@@ -175,9 +175,9 @@ class Departure:
         success = ExitStatus.SUCCESS
         text = "shutting down without notifying the cluster: the change was not committed in time"
         self._reply_overdue(self._shutdown_clients, success, text)
-        text = "shutting down while the cluster still counts units as running on this node"
+        text = "shutting down although the cluster still lists units as running on this node"
         self._reply_overdue(self._final_clients, success, text)
-        text = "the change was not committed and units still run: the watchdog will reset this node"
+        text = "the agent's stop was not committed and units still run: the watchdog will reset this node"
         self._reply_overdue(self._agent_stop_clients, success, text if self._may_watchdog_fire() else "")
         if self._state is DepartureState.LEAVE_PROPOSED:
             self._reply_overdue(self._leave_clients, ExitStatus.OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT)
@@ -343,10 +343,10 @@ class Departure:
 
     def _explain_delay(self) -> str:
         if self._state in (DepartureState.LEAVE_COMMITTED, DepartureState.FORCED_AFTER_COMMIT):
-            return "this node has left, but waits for another one to take its vote; keep it running"
+            return "this node has left, but is still a voter; keep it running until another node replaces it"
         if self._holds_grants():
-            return "this node's units did not stop in time; it has not left"
-        return "no other node is online that could vote in this one's place; it has not left"
+            return "this node has not left the cluster: its units did not stop in time"
+        return "this node has not left the cluster: no other node is online to replace it as a voter"
 
     # Proposals and replies
 

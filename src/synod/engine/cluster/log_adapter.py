@@ -190,17 +190,17 @@ class LogAdapter:
             case effects.ReadFailed(token=token):
                 consumer.confirmed(token, is_leading=False)
             case effects.StorageFailed(reason=reason) if reason:
-                consumer.log_failed(f"The log cannot be used any more: {reason}")
+                consumer.log_failed(f"This node can no longer use the log: {reason}")
             case _:
                 self._report(effect)
 
     def _report(self, effect: effects.Effect) -> None:
         match effect:
             case effects.QuorumLost():
-                text = "This node is cut off from any majority of voters."
+                text = "This node has lost the quorum: it cannot reach a majority of the voters."
                 self._view.outbox.report(MessageId.QUORUM_LOST, PRIORITY_WARNING, text)
             case effects.QuorumRegained():
-                text = "A majority of voters answers."
+                text = "This node has a quorum: it can reach a majority of the voters."
                 self._view.outbox.report(MessageId.QUORUM_REGAINED, PRIORITY_NOTICE, text)
             case _:
                 pass  # proposals and membership changes are retried, whatever the result of an attempt

@@ -236,7 +236,7 @@ class FailureDetector:
     def _reason(self, name: NodeName, row: NodeRow) -> str:
         """Return why a node counts as lost, or an empty string."""
         if row.has_watchdog and self._lease.has_expired(name):
-            return "its lease has run out"
+            return "its lease has expired"
         if name in self._view.connected:
             return ""
         if self._is_connected_to_others(name) and self._is_only_out_of_reach(name):
@@ -265,7 +265,7 @@ class FailureDetector:
             return ""
         if self._lacks_reports(name) and loss.reported_at > self._view.now:
             return ""
-        return "its heartbeats timed out" if loss.is_silent else "its stream was reset, and it is not back"
+        return "its heartbeats timed out" if loss.is_silent else "its stream was reset and not reconnected"
 
     def _lost_not_before(self, name: NodeName, loss: _Loss) -> Usec:
         """Return the earliest time at which a disconnected node may be declared lost.

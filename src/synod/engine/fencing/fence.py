@@ -28,7 +28,7 @@ ANSWER_USEC: Final = Usec(60 * USEC_PER_SEC)
 def hint(name: NodeName) -> str:
     """Return the advice for an administrator whose node cannot be fenced."""
     return (
-        "Its units stay down until it is back, or until you confirm that it has no power: "
+        "Its units stay down until it returns, or until you confirm that it is powered off: "
         f"synodctl confirm-off {name} --yes"
     )
 
@@ -83,7 +83,8 @@ class Fencing:
             is_reachable = attempts.fencer == view.me or attempts.fencer in view.connected
             if is_reachable and attempts.until is not None and attempts.until > view.now:
                 return
-            self._failed(name, attempts, "no answer" if is_reachable else f"'{attempts.fencer}' is gone")
+            problem = "did not reply in time" if is_reachable else "is unreachable"
+            self._failed(name, attempts, f"'{attempts.fencer}', which runs the fence device, {problem}")
         if attempts.until is not None and attempts.until > view.now:
             return
         fencers = _fencers(view.state, name)
@@ -95,7 +96,7 @@ class Fencing:
             attempts.tried.clear()
             attempts.until = Usec(view.now + RETRY_USEC)
         elif not row.has_watchdog:
-            lack = "no node that is here has a device for it" if fencers else "it has no fence device"
+            lack = "no reachable node has a fence device for it" if fencers else "it has no fence device"
             self._alarm(name, attempts, f"{lack}, and its watchdog is not armed")
 
     def _send(self, name: NodeName, row: NodeRow, attempts: _Attempts, fencer: NodeName) -> None:
@@ -144,7 +145,7 @@ class Fencing:
             return
         self._proposed[name] = None
         self._view.outbox.report(
-            MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' runs nothing any more: {text}."
+            MessageId.NODE_FENCED, PRIORITY_NOTICE, f"'{name}' is fenced: {text}."
         )
         fenced = Fenced(
             node=name, boot=row.boot, proof=proof, by=self._view.me, text=text, since=row.since
@@ -173,7 +174,7 @@ class Fencing:
         """Run this node's fence device, unless the target is connected or is a new incarnation."""
         row = self._view.state.nodes.get(order.target)
         if row is None or row.boot != order.boot or order.target in self._view.connected:
-            self._send_result(peer, order, is_confirmed=False, text="it is back")
+            self._send_result(peer, order, is_confirmed=False, text="the node has returned")
             return
         self._count += 1
         self._running[self._count] = (peer, order)

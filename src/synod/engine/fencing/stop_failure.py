@@ -66,7 +66,7 @@ class StopFailures:
         self._check_at[unit] = Usec(self._view.now + TIMEOUT_USEC)
         self._failures[unit] = self._failures.get(unit, 0) + 1
         if self._failures[unit] > 1:
-            self._escalate(unit, "it runs on after a stop job")
+            self._escalate(unit, "it is still active after a stop job")
 
     def reconcile(self, unit: UnitName) -> None:
         """Check whether a unit that is down has left processes behind."""
@@ -96,7 +96,7 @@ class StopFailures:
         for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
             self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)
             if view.observed(unit).is_down:
-                self._escalate(unit, "processes are left of it")
+                self._escalate(unit, "processes remain in its control group")
             elif unit in self._stop_failed:
                 del self._stop_failed[unit]
                 view.outbox.enqueue([unit])
@@ -110,13 +110,13 @@ class StopFailures:
         wants_fencing = row.spec.is_exclusive and row.spec.fences_when_stuck and not row.is_left_alone
         self._require_fencing(unit, is_required=wants_fencing and self._have_others_quorum)
         if unit in self._fence_for:
-            consequence = "this node is reset (OnStopFailure=fence)"
+            consequence = "this node will be reset (OnStopFailure=fence)"
         elif wants_fencing:
-            consequence = "this node is not reset, for without it no majority of voters would be left"
+            consequence = "this node will not be reset, because the cluster would lose its quorum"
         elif row.spec.is_exclusive:
-            consequence = "it is not started elsewhere before that is over"
+            consequence = "it will not start on another node until it has stopped"
         else:
-            consequence = "what stops after it waits"
+            consequence = "units that must stop after it are waiting"
         text = f"'{unit}' cannot be stopped on {view.me}: {problem}; {consequence}."
         if self._alarms.get(unit) != text:
             self._alarms[unit] = text

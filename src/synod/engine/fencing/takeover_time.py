@@ -76,7 +76,7 @@ def bounds(
             continue
         if row.is_left_alone:
             cause = "while the cluster is paused" if row.is_paused else "with Manage=no"
-            found.append(_never(unit, f"{cause} it stays down until somebody starts it"))
+            found.append(_never(unit, f"{cause} it stays down until it is started again"))
             continue
         if row.lacks:
             found.append(_never(unit, f"it needs {lack(row, state.tickets)}"))
@@ -89,7 +89,7 @@ def bounds(
         slowest = max(sorted(eligible), key=lambda name: proofs[name])
         worst = proofs[slowest]
         if stuck:
-            text = f"without {', '.join(stuck)} no majority of voters is left: add a node, or a witness"
+            text = f"if {' or '.join(stuck)} fails, the cluster loses its quorum; add a node or a witness"
             is_unsatisfiable = len(stuck) == len(eligible)
             found.append(
                 Bound(

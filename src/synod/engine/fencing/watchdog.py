@@ -178,9 +178,12 @@ class WatchdogControl:
         self._check_coverage()
 
     def _report_lease_lost(self) -> None:
-        text = "The lease could not be renewed: exclusive units stop here before others may take them."
+        text = "The lease could not be renewed: stopping exclusive units before other nodes take them over."
         if not self._is_announced:
-            text = "The lease could not be renewed: exclusive units run on, and none is started."
+            text = (
+                "The lease could not be renewed: exclusive units cannot start on this node. Running units "
+                "continue, except those with OnQuorumLoss=stop."
+            )
         self._view.outbox.report(MessageId.LEASE_LOST, PRIORITY_ERROR, text)
 
     # Conditions

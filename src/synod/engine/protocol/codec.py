@@ -60,5 +60,5 @@ def decode_message(data: bytes) -> _Message:
     """Decode a message from a peer. Raise MalformedError if the bytes are not a valid message."""
     message = _CODEC.decode(data)
     if not isinstance(message, _Message):
-        raise MalformedError(f"a {type(message).__name__} is no message")
+        raise MalformedError(f"{type(message).__name__} is not a message type")
     return message
