@@ -1,2 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Vocabulary shared by every layer: names, time, errors, the machine protocol, the codec."""
+"""Definitions that every layer shares. This package imports no other package of Synod.
+
+Start reading at machine.py, which defines the interface of all state machines. ids.py has names and numbers,
+usec.py time, errors.py and exits.py the errors and exit statuses, and messages.py the journal's message IDs.
+codec.py serializes dataclasses, and transitions.py has the type of transition tables.
+"""

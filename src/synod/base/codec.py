@@ -1,19 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Bytes for frozen dataclasses: MessagePack arrays, validated field by field against the type hints.
+"""Serializes frozen dataclasses as MessagePack arrays, and validates each field against its type hint.
 
-Decides how a value is laid out; refuses to know what any value means. Encoders and decoders are compiled
-once, from the hints, into closures, so that the log and the streams pay for no reflection.
+This module defines the layout of values, independently of their meaning. It compiles the type hints into
+encoding and decoding closures once, so that the log and the streams need no reflection for each message.
 
 Layout. A message is the array ``[tag, field...]`` in declaration order. A field whose static type is exactly
-one dataclass is the array ``[field...]``; where several are possible (a union, or a base class with
-registered subclasses) it is ``[tag, field...]``. Enums travel by value. Hence widening a field from one
-dataclass to a union changes its bytes: give such a field its union from the start.
+one dataclass is the array ``[field...]``. If several dataclasses are possible (a union, or a base class with
+registered subclasses), it is ``[tag, field...]``. An enum is encoded as its value. So widening a field from
+one dataclass to a union changes its bytes: declare such a field as a union from the start.
 
-Versions. Fields may only be appended, with a default, never reordered: a missing trailing field takes its
-default and an unknown one is ignored, so that neighbouring versions understand each other (architecture,
-decision 16).
+Versions. A new field must come last and have a default, and fields must never be reordered. The decoder
+gives a missing trailing field its default and ignores an unknown trailing field, so that consecutive
+versions can decode each other's messages.
 
-Depth is bounded by construction, because a type that contains itself is refused.
+The nesting depth is bounded, because the codec rejects a type that contains itself.
 """
 
 import dataclasses
@@ -26,10 +26,10 @@ from typing import Final, NewType, NoReturn, Union, get_args, get_origin, get_ty
 import msgpack
 
 BYTES_MAX: Final = 16 << 20
-"""Default limit of one encoded message: far above any batch of entries, far below what hurts a node."""
+"""The default size limit of an encoded message: far above any batch of entries, and harmless to a node."""
 
 ITEMS_MAX: Final = 1 << 16
-"""Default limit of the items of one array: the unpacker allocates as many slots as an array *claims*."""
+"""The default limit on the items of an array. The unpacker allocates every slot that a header declares."""
 
 _TAG_MAX: Final = (1 << 16) - 1
 _PRIMITIVES: Final = (bool, int, str, bytes)
@@ -38,7 +38,7 @@ _Convert = Callable[[object], object]
 
 
 class MalformedError(ValueError):
-    """The bytes are not an encoding of any known message; the text says where it went wrong."""
+    """The bytes are not a valid encoding of a known message. The text locates the error."""
 
 
 class TooLargeError(ValueError):
@@ -47,34 +47,37 @@ class TooLargeError(ValueError):
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class _Shape:
-    """How one static type is written and read."""
+    """The encoders and decoders of one static type."""
 
     encode: Mapping[type, _Convert]
-    """By exact type of the value."""
+    """The encoders, by the exact type of the value."""
     decode: Mapping[type, _Convert]
-    """By type of what MessagePack yields."""
+    """The decoders, by the type that the MessagePack unpacker returns."""
 
 
 class Codec:
-    """The bytes of a closed set of message types."""
+    """Encodes and decodes a fixed set of message types."""
 
     def __init__(
         self, types: Mapping[int, type], *, max_bytes: int = BYTES_MAX, max_items: int = ITEMS_MAX
     ) -> None:
-        """Compile the codec of ``types``, tag to frozen dataclass; TypeError for what cannot be encoded."""
+        """Compile a codec. ``types`` maps each tag (0 to 65535) to a frozen dataclass.
+
+        Raises TypeError if a tag is invalid or a type cannot be encoded.
+        """
         self._max_bytes = max_bytes
         self._max_items = max_items
         shape = _Compiler(types, max_items).tagged(types.values(), "message")
         self._encoders = shape.encode
         self._decode_tagged = shape.decode[list]
-        # Reused, because a fresh packer allocates a buffer of a megabyte.
+        # The packer is reused, because a new packer allocates a buffer of a megabyte.
         self._pack: Callable[[object], bytes] = msgpack.Packer(use_bin_type=True, autoreset=True).pack
 
     def encode(self, value: object) -> bytes:
-        """Return the bytes of a registered dataclass.
+        """Encode an instance of a registered dataclass.
 
-        Raises TypeError when a field does not hold what its hint promises, and TooLargeError beyond the
-        limits: what could not be decoded again is never written.
+        Raises TypeError if the class is not registered or a field does not match its type hint, and
+        TooLargeError if the value exceeds a limit. So every encoded value can be decoded again.
         """
         encoder = self._encoders.get(type(value))
         if encoder is None:
@@ -91,7 +94,7 @@ class Codec:
         return data
 
     def decode(self, data: bytes) -> object:
-        """Return the value encoded in ``data``; MalformedError, and nothing else, for any other bytes."""
+        """Decode a value. Any invalid input raises MalformedError, and never another exception."""
         if len(data) > self._max_bytes:
             raise MalformedError(f"{len(data)} bytes, the limit is {self._max_bytes}")
         try:
@@ -106,7 +109,7 @@ class Codec:
 
 
 class _Compiler:
-    """Turns type hints into shapes; lives only while a codec is built."""
+    """Compiles type hints into shapes. It exists only while a codec is being built."""
 
     def __init__(self, types: Mapping[int, type], max_items: int) -> None:
         self._tags: dict[type, int] = {}
@@ -211,7 +214,7 @@ def _refuse(value: object, expected: Mapping[type, _Convert]) -> NoReturn:
 
 
 def _by_type(converters: Mapping[type, _Convert]) -> _Convert:
-    """Return one converter that dispatches on the exact type: bool is not int."""
+    """Return a converter that dispatches on the exact type of a value, so that a bool is not an int."""
     if len(converters) == 1:
         only, single = next(iter(converters.items()))
         if single is _identity:
@@ -236,7 +239,7 @@ def _by_type(converters: Mapping[type, _Convert]) -> _Convert:
 
 
 def _widened(value: object, converters: Mapping[type, _Convert]) -> object:
-    """Accept an IntEnum where int is meant and a StrEnum for str: equal to what will be read back."""
+    """Accept an IntEnum for an int and a StrEnum for a str: the decoded value compares equal."""
     for base in (int, str):
         if base in converters and isinstance(value, base) and isinstance(value, Enum):
             return base(value.value)
@@ -294,7 +297,7 @@ def _record(writers: list[_Convert], readers: list[_Convert]) -> tuple[_Convert,
 
 
 def _plain_types(converters: Iterable[Mapping[type, _Convert]]) -> tuple[type, ...] | None:
-    """Return the types of fields that each have one and travel as they are; None if some are different."""
+    """Return the fields' types if every field has a single type and needs no conversion, else None."""
     rows = [tuple(one.items()) for one in converters]
     is_plain = all(len(row) == 1 and row[0][1] is _identity for row in rows)
     return tuple(row[0][0] for row in rows) if is_plain else None
@@ -304,7 +307,7 @@ def _writer(cls: type, fields: tuple[dataclasses.Field[object], ...], shapes: li
     names = [field.name for field in fields]
     converters = [_by_type(shape.encode) for shape in shapes]
     plain = _plain_types(shape.encode for shape in shapes)
-    # attrgetter with one name returns no tuple; with none it is an error.
+    # attrgetter() does not return a tuple for one name, and fails without a name.
     get: Callable[[object], tuple[object, ...]] | None = attrgetter(*names) if len(names) > 1 else None
 
     def write(value: object) -> object:
@@ -333,9 +336,9 @@ def _reader(cls: type, fields: tuple[dataclasses.Field[object], ...], shapes: li
         try:
             if tuple(map(type, value)) == plain:
                 return cls(**dict(zip(names, value, strict=True)))
-            # The shorter one ends it: unknown fields are ignored, those an older peer lacks take defaults.
+            # zip() stops at the shorter list: unknown fields are ignored, and missing fields get defaults.
             return cls(**{name: convert(item) for (name, convert), item in zip(plan, value)})  # noqa: B905
-        except ValueError as error:  # MalformedError, or what __post_init__ refuses
+        except ValueError as error:  # a MalformedError, or a value that __post_init__ rejects
             raise MalformedError(f"{cls.__name__}: {error}") from None
 
     return read

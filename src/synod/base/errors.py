@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Errors, split by whose fault it is and by what is known about the outcome.
+"""Errors, classified by their cause and by the certainty of the outcome.
 
-A *definite* error means that the operation did not and will not happen. An *indefinite* one means that it
-may have happened or may happen later; it is reported as unknown, never as failed.
+A *definite* error means that the operation did not and will not happen. An *indefinite* error means that the
+operation may have happened or may happen later. Its outcome is reported as unknown, never as failed.
 """
 
 from typing import ClassVar
@@ -11,20 +11,23 @@ from synod.base.exits import ExitStatus
 
 
 class SynodError(Exception):
-    """Root of all errors that a user may see; the text is one line: what, which object, what to try."""
+    """The base class of all errors that a user may see.
+
+    The text is a single line that states the problem, the affected object and the remedy.
+    """
 
     exit_status: ClassVar[ExitStatus] = ExitStatus.FAILURE
     is_definite: ClassVar[bool] = True
 
 
 class UsageError(SynodError):
-    """The caller asked for something impossible."""
+    """The caller's request is invalid."""
 
     exit_status = ExitStatus.USAGE
 
 
 class ConfigError(SynodError):
-    """A file holds something that is not understood; the text begins with file:line."""
+    """A configuration file has invalid content. The text begins with ``file:line``."""
 
     exit_status = ExitStatus.NOT_CONFIGURED
 
@@ -42,25 +45,25 @@ class NoSuchObjectError(SynodError):
 
 
 class RefusedError(SynodError):
-    """Definite: it was refused, for the reason in the text."""
+    """The request was refused, for the reason in the text. The error is definite."""
 
     exit_status = ExitStatus.REFUSED
 
 
 class NotPermittedError(RefusedError):
-    """The caller lacks the privilege."""
+    """The caller lacks the required privilege."""
 
     exit_status = ExitStatus.NO_PRIVILEGE
 
 
 class NotQuorateError(RefusedError):
-    """Definite: without a quorum the change was not accepted."""
+    """The change was refused because there is no quorum. The error is definite."""
 
     exit_status = ExitStatus.NOT_QUORATE
 
 
 class StalePlanError(RefusedError):
-    """Definite: what was planned is not what would happen now."""
+    """The plan is outdated: applying it now would have another result. The error is definite."""
 
     exit_status = ExitStatus.STALE_PLAN
 
@@ -78,25 +81,25 @@ class NoAgentError(SynodError):
 
 
 class IndefiniteError(SynodError):
-    """It may have happened, or may happen later."""
+    """The outcome is unknown: the operation may have happened, or may happen later."""
 
     exit_status = ExitStatus.OUTCOME_UNKNOWN
     is_definite = False
 
 
 class TimedOutError(IndefiniteError):
-    """No answer within the time allowed."""
+    """No reply arrived before the timeout. The outcome is unknown."""
 
     exit_status = ExitStatus.TIMEOUT
 
 
 class StorageError(SynodError):
-    """A durable write failed: the disk is full or broken; nothing may depend on what was being written."""
+    """A durable write failed, because the disk is full or broken. The caller must not rely on the data."""
 
 
 class LostError(StorageError):
-    """What this machine has to remember is gone, damaged, or another one's: to try again does not help."""
+    """This node's persistent data is missing, is damaged or belongs to another node. A retry cannot help."""
 
 
 class PeerError(SynodError):
-    """The other side broke the protocol; never leaves the shell that met it."""
+    """A peer violated the protocol. The code that handles the connection catches this error."""

@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Exit statuses of synodctl: LSB's as systemctl uses them, ours from 8. Stable since the first release."""
+"""The exit statuses of synodctl, which are stable since the first release.
+
+The values below 8 follow the LSB, as those of systemctl do. Synod's own values begin at 8.
+"""
 
 from enum import IntEnum
 
 
 class ExitStatus(IntEnum):
-    """What a command tells a script; each value is described in synodctl(1)."""
+    """The exit status of a command. synodctl(1) describes each value."""
 
     SUCCESS = 0
     FAILURE = 1

@@ -1,28 +1,28 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-r"""Names and numbers that identify things, validated once where they enter the program.
+r"""The types of names and identifying numbers. Names are validated once, where they enter the program.
 
 Unit names follow systemd.unit(5): at most 255 characters of letters, digits and ``:-_.\@`` with a type
-suffix. Node names follow hostname(7): one label of at most 63 characters. Names of tickets are those that
-booth and Pacemaker take.
+suffix. Node names follow hostname(7): one label of at most 63 characters. Ticket names are the names that
+booth and Pacemaker accept.
 """
 
 import re
 from typing import Final, NewType
 
 NodeName = NewType("NodeName", str)
-"""Host name of a node, the first label, unique in its cluster."""
+"""The name of a node: the first label of its host name. It is unique in the cluster."""
 
 UnitName = NewType("UnitName", str)
-"""Full unit name with suffix, such as ``db.service``."""
+"""A full unit name with its suffix, such as ``db.service``."""
 
 Term = NewType("Term", int)
-"""Raft term; grows without bound, 0 before the first election."""
+"""A Raft term. It is 0 before the first election, and only increases."""
 
 Index = NewType("Index", int)
-"""Position in the ordered log, 1 for the first entry, 0 for "before the first"."""
+"""A position in the log. The first entry has the index 1, and 0 means "before the first entry"."""
 
 Epoch = NewType("Epoch", int)
-"""Fencing token of a grant: the log index that made it, so that it only grows."""
+"""The fencing token of a grant: the index of the log entry that made it, so later epochs are higher."""
 
 UNIT_TYPES: Final = (
     "service", "socket", "target", "mount", "automount", "swap", "timer", "path", "slice", "scope", "device",

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The one shape of every core: events and the time go in, effects come out.
+"""The interface of all state machines: each takes an event and the time, and returns effects.
 
-A core performs no I/O, reads no clock, draws no entropy and writes no log. Hence the agent and the simulator
-can drive the same code, and one seed reproduces a run.
+A state machine performs no I/O, reads no clock, has no randomness of its own and logs no messages. So the
+agent and the simulator can drive the same code, and a seed reproduces a run.
 """
 
 from typing import Protocol, TypeVar
@@ -16,16 +16,16 @@ EffectT_co = TypeVar("EffectT_co", covariant=True)
 class Machine(Protocol[EventT_contra, EffectT_co]):
     """A state machine without I/O.
 
-    Effects are carried out in the order in which they are returned. An effect whose outcome matters is
-    answered by an event of its own.
+    The caller executes the effects in the order in which they are returned. If the outcome of an effect
+    matters, the caller reports it as a later event.
     """
 
     @property
     def deadline(self) -> Usec | None:
-        """Earliest time at which step() wants a Tick, or None for never."""
+        """The time at which the caller must call step() with a Tick; None if no timer is running."""
 
     def step(self, event: EventT_contra, now: Usec) -> tuple[EffectT_co, ...]:
-        """Digest one event at time ``now``, which never decreases."""
+        """Handle one event and return its effects. ``now`` must never decrease."""
 
 
 class Entropy(Protocol):

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Identities of the journal messages that an operator must see.
+"""The message IDs of the journal records that an administrator needs to find.
 
-Each has an entry in synod.catalog that says what happened and what to do; a test keeps the two equal. The
-numbers were drawn at random once and never change; a message whose meaning changes gets a new one. Source:
-systemd's CATALOG.
+Each ID has an entry in synod.catalog that explains what happened, why it matters and what to do
+(journalctl(1), --catalog). A test checks that both files list the same IDs. The IDs are random and never
+change; a message whose meaning changes gets a new ID. Source: systemd's CATALOG.
 """
 
 from enum import StrEnum

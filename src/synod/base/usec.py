@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Time as integer microseconds of CLOCK_BOOTTIME, and time spans as systemd.time(7) writes them."""
+"""Time as integer microseconds of CLOCK_BOOTTIME, and time spans in the syntax of systemd.time(7)."""
 
 import re
 from typing import Final, NewType
@@ -8,12 +8,12 @@ Usec = NewType("Usec", int)
 """A point on CLOCK_BOOTTIME or a span, in microseconds."""
 
 NEVER: Final = Usec(0)
-"""In place of a point in time: the event has not happened, or is not scheduled."""
+"""A placeholder for a point in time: the event has not happened, or is not scheduled."""
 
 USEC_PER_MSEC: Final = 1_000
 USEC_PER_SEC: Final = 1_000_000
 
-# systemd.time(7), section "Parsing time spans"; without months and years, which no setting of ours needs.
+# From systemd.time(7), "Parsing time spans". Months and years are omitted, because no setting needs them.
 _MINUTE: Final = 60 * USEC_PER_SEC
 _HOUR: Final = 60 * _MINUTE
 _DAY: Final = 24 * _HOUR
@@ -31,12 +31,12 @@ _LENGTH_MAX: Final = 100
 
 
 def sooner(one: Usec | None, other: Usec | None) -> Usec | None:
-    """Return the earlier of two deadlines; None is never."""
+    """Return the earlier of two deadlines. None means that there is no deadline."""
     return other if one is None or (other is not None and other < one) else one
 
 
 def parse_span(text: str) -> Usec:
-    """Read a time span such as ``1min 30s`` or ``90``; raise ValueError with the reason."""
+    """Parse a time span such as ``1min 30s`` or ``90`` (seconds). Raises ValueError if it is invalid."""
     total, position, stripped = 0, 0, text.strip()
     if not stripped or len(stripped) > _LENGTH_MAX:
         raise ValueError(f"'{text[:_LENGTH_MAX]}' is not a time span; write for example 90s or 1min 30s")
@@ -52,7 +52,7 @@ def parse_span(text: str) -> Usec:
 
 
 def format_span(span: Usec) -> str:
-    """Write a span the way systemctl does: ``1min 30s``, ``500ms``, ``0``."""
+    """Format a time span as systemctl does: ``1min 30s``, ``500ms``, ``0``."""
     if span <= 0:
         return "0"
     rest, parts = int(span), []
