@@ -1,5 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Creates the components of a node and connects them. A constructor receives only earlier components."""
+"""Creates the components of a node and connects them.
+
+A constructor receives only components that were created before it, so the order below is also the order of
+their dependencies. Components call each other directly. node.py passes events to them, and calls their
+reconcile() methods, which compare the current state with the desired state and act on the difference.
+"""
 
 from typing import Final, Protocol
 
@@ -49,7 +54,7 @@ class Ticking(Protocol):
 
     @property
     def deadline(self) -> Usec | None:
-        """When tick() must be called; None if no timer is running."""
+        """The time at which tick() must be called; None if no timer is running."""
 
     def tick(self) -> None:
         """Handle the timers that have expired."""

@@ -1,16 +1,24 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The node: one state machine without I/O, which both the agent and the simulator drive.
+"""The node: a state machine without I/O, which both the agent and the simulator drive.
+
+A *step* handles one event. It then repeats *rounds* until no work is left. Each round performs the first
+of these tasks that has pending work:
+
+1. Pass the queued events to the log, and apply the entries that the log has committed.
+2. Reconcile the queued units: compare each unit with its grants, its desired state and its providers, and
+   start or stop it accordingly.
+3. Reply to waiting clients, update the watchdog and, on the leader, check the other nodes and plan.
+
+An event that affects only the log, such as a heartbeat, skips these rounds.
 
 Invariants:
 
-1. Actions on a unit depend only on the applied log and on the readiness that agents report. Every step ends
-   by reconciling the units that it affected.
-2. The node does not know which backend orders its log. It proposes commands and consumes one ordered stream.
-3. Until this agent's registration is applied, that stream is a replay, and the node does not act on it.
-
-A step handles one event. Then it repeats rounds until no work is left: drive the log and apply its commits,
-reconcile the queued units, reply to waiting clients and, on the leader, plan. A heartbeat involves only the
-log.
+- Actions on a unit depend only on the applied log and on the readiness that agents report. Every step ends
+  by reconciling the units that it affected.
+- The node does not know which backend keeps its log. It proposes commands, and applies the committed entries
+  in order.
+- Each agent *registers* when it starts: it proposes an entry that lists its node as online. Until that entry
+  is applied, the entries are a *replay* of the past, and the node does not act on them.
 """
 
 from collections.abc import Mapping
@@ -52,7 +60,7 @@ from synod.model.state import ClusterState
 from synod.model.unit_state import LocalUnit, hold_of, subject_of
 
 ROUNDS_MAX: Final = 10_000
-"""The most rounds in one step. Each round does work that the event caused, so reaching this is a defect."""
+"""The limit on rounds in one step. The work that an event causes is finite, so reaching it is a defect."""
 
 
 class Node:
@@ -73,11 +81,16 @@ class Node:
         lease: LeaseTiming | None = None,
         growth_bytes_min: int = GROWTH_BYTES_MIN,
     ) -> None:
-        """Start with a log that has not stepped yet.
+        """Create a node. ``log_core`` must not have handled any event yet.
 
-        ``gates``, ``up_files``, ``stops``, ``saved_states``: what an earlier agent of this boot left in
-        /run/synod. ``agent`` grows with every start. The log is compacted after ``growth_bytes_min`` at the
-        earliest.
+        ``boot`` identifies the node's incarnation. ``agent`` identifies this agent process, and increases
+        with every start of the agent.
+
+        Four arguments hold the files that an earlier agent of this boot left in /run/synod: ``gates`` (the
+        grant files, with their epochs), ``up_files`` (the providers that were up), ``stops`` (the stop
+        marks) and ``saved_states``.
+
+        The log is not compacted before it has grown by ``growth_bytes_min`` bytes.
         """
         self.view = NodeView(
             me=name,
@@ -89,7 +102,7 @@ class Node:
         )
         self.log_core: Final = log_core
         self.trouble = ""
-        """Why this node cannot take part in the log any more."""
+        """The reason why this node can no longer use the log; empty while the log works."""
         self._log = LogAdapter(self.view, self.log_core)
         self._compaction = Compaction(self.view, self._log.post, growth_bytes_min)
         self._components = Components(
@@ -107,12 +120,12 @@ class Node:
 
     @property
     def readiness(self) -> Readiness:
-        """Which units are up anywhere."""
+        """The component that records which units are up on which nodes."""
         return self._components.readiness
 
     @property
     def start_check(self) -> StartCheck:
-        """Why each unit may start, has to wait, or cannot start."""
+        """The component that decides whether a unit may start, has to wait, or cannot start."""
         return self._components.start_check
 
     def run_state(self, unit: UnitName) -> RunState | None:
@@ -136,7 +149,11 @@ class Node:
 
     @property
     def charges(self) -> tuple[UnitName, ...]:
-        """The units that must be watched until they stop, even if their local annotation is removed."""
+        """The units that the host must watch until they stop, even if their local annotation is removed.
+
+        These are the units that have a grant or a pre-existing instance on this node, or that this node has
+        announced as up.
+        """
         me, exported = self.view.me, self._components.readiness.exported
         return tuple(
             unit for unit, row in self.state.rows.items()
@@ -145,11 +162,14 @@ class Node:
 
     @property
     def deadline(self) -> Usec | None:
-        """Earliest time at which step() wants a Tick."""
+        """The time at which the host must call step() with a Tick; None if no timer is running."""
         return sooner(self.log_core.deadline, self._components_deadline)
 
     def step(self, event: events.Event, now: Usec) -> tuple[Effect, ...]:
-        """Handle one event, and return the effects in the order in which they must be executed."""
+        """Handle one event, and return the effects in the order in which they must be executed.
+
+        ``now`` is the time on CLOCK_BOOTTIME, and must never decrease.
+        """
         self.view.set_time(now)
         self._components.proposals.set_time(now)
         is_early = self._components_deadline is None or now < self._components_deadline
@@ -227,7 +247,7 @@ class Node:
                 self.view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit):
                 self._observe(unit)
-                # These two components watch all jobs, and ask the tracker before it forgets the job.
+                # These two components watch all jobs. They query the tracker, so it forgets the job last.
                 components.stop_failures.job_done(job, result, unit)
                 if self.view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
@@ -288,7 +308,7 @@ class Node:
         was_stopping = self.view.observed(unit.unit).job == "stop"
         self.view.set_observed(unit)
         is_over = self.view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
-        # While its hold still waits, the job has not failed: it was cancelled.
+        # While the unit's hold is still stopping, the job was cancelled and has not failed.
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
             # An earlier agent requested this stop job, so this agent gets no result for it.
             self._components.stop_failures.survived_stop(unit.unit)
@@ -355,14 +375,15 @@ class Node:
                 if components.per_node.is_handled(unit):
                     components.reporter.stays_down(unit)
 
-    # Effects of the log
+    # Effects of the log (the Consumer protocol of cluster/log_adapter.py)
 
     def applied(self, entry: Committed) -> None:
-        """Apply one entry, and queue the units that it changed."""
+        """Apply one committed entry to the replicated state, and queue the units that it changed."""
         components = self._components
         self._compaction.committed(entry)
         if entry.duplicate:
-            # If the proposer still waits, the first copy was in a snapshot, so its result is unknown.
+            # The entry repeats a proposal that was already applied. If the proposer still waits, the first
+            # copy arrived inside a snapshot, so its result is unknown.
             components.proposals.settle(entry.req, None)
             return
         self.view.set_has_log()
@@ -370,7 +391,8 @@ class Node:
         command = decode_command(entry.payload)
         change = self.state.apply(command, entry.index)
         self._compaction.applied(command, change)
-        # Skip the comparison for the frequent entries, which every start and stop produces.
+        # The reporter compares this node with the log again, except after the frequent entries that every
+        # start and stop produces.
         if not isinstance(command, SetDesired | Plan | Observe | Release | NoOp):
             components.reporter.compare_again()
         self.view.outbox.enqueue(change.units)
@@ -416,7 +438,7 @@ class Node:
             self._close(snapshot.index, snapshot.term)
 
     def _close(self, index: Index, term: Term) -> None:
-        """Emit the state and the voters with which the next log begins."""
+        """Emit LogClosed, with the state and the voters for the next log (``synodctl log migrate``)."""
         self.leader_changed(None, is_leading=False, confirmed_at=Usec(0))
         state, voters = self.state, tuple(self._components.leader_tasks.desired_voters(()))
         image = encode_state(replace(state, successor=""))
@@ -448,6 +470,6 @@ class Node:
             components.proposals.retry_all()
 
     def confirmed(self, token: int, *, is_leading: bool) -> None:
-        """Reply to the lease requests that waited for this confirmation of the leadership."""
+        """Reply to the lease requests that waited for a majority to confirm this node as the leader."""
         for nonce in self._components.lease.confirmed(token, is_leading=is_leading):
             self._peer_router.renewed(LeaseReply(nonce=nonce))

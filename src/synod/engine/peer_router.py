@@ -1,5 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Routes each message from a peer to its component, and announces this node's units on every new route."""
+"""Routes each message from a peer to its component, and announces this node's units on every new route.
+
+A *route* to a node is either the direct stream to that node, or a *detour* through a relay: a peer that is
+connected to both nodes. To *greet* a node is to send it an Announce message, which lists all units that are
+up on this node.
+"""
 
 from typing import assert_never
 
@@ -41,13 +46,13 @@ class PeerRouter:
         """The routes (NodeView.routes) on which this node has announced its units."""
 
     def connected(self, peer: NodeName) -> None:
-        """Note a new stream."""
+        """Handle a new stream to a peer."""
         self._forget_greetings(peer)
         self._components.peers.connected(peer)
         self._components.failure_detector.connected(peer)
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
-        """Note that a stream is gone."""
+        """Handle the end of the stream to a peer. ``is_silent`` is true after a heartbeat timeout."""
         self._forget_greetings(peer)
         self._components.peers.disconnected(peer)
         self._components.failure_detector.disconnected(peer, is_silent=is_silent)
@@ -59,11 +64,14 @@ class PeerRouter:
         self._log.post(events.PeerLost(peer=peer))
 
     def _forget_greetings(self, peer: NodeName) -> None:
-        """Greet again on every route to a peer or through it: messages on them may have been lost."""
+        """Mark the routes to a peer and through it for a new greeting: they may have lost messages."""
         self._greeted = {route: None for route in self._greeted if peer not in route}
 
     def greet(self) -> None:
-        """Announce this node's units on new routes, but only once they are known: "none" would be false."""
+        """Announce this node's units on every new route.
+
+        This waits until the agent has read the units, because an empty announcement could be false.
+        """
         view = self._view
         may_have_new_route = len(self._greeted) != len(view.connected) or bool(view.detours)
         if not may_have_new_route or not self._components.reporter.is_complete:
@@ -74,7 +82,7 @@ class PeerRouter:
                 self._components.readiness.announce(*route)
 
     def greet_anew(self) -> None:
-        """Announce again on every route, because this node is a new incarnation."""
+        """Make the next greet() announce on every route, because this node is a new incarnation."""
         self._greeted.clear()
 
     def receive(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
@@ -101,12 +109,13 @@ class PeerRouter:
                 components.barriers.advance_served()
             case Ready(is_up=True):
                 components.readiness.receive_ready(peer, message)
-                components.barriers.advance_served()  # a provider that left its barrier early may be back
+                components.barriers.advance_served()  # a provider whose barrier ended early may be up again
             case Ready():
                 if components.readiness.receive_ready(peer, message) and message.is_stopping:
                     components.mirrors.stopping(message.unit)
             case Barrier():
-                # Until the units are read, "no dependent runs here" might be false. The peer retries.
+                # Until the units are read, a reply that no dependent runs here could be false. The peer
+                # retries.
                 if components.reporter.is_complete:
                     components.barriers.serve(peer, message)
             case BarrierDone():
@@ -136,7 +145,7 @@ class PeerRouter:
                 assert_never(message)
 
     def _update_detour(self, relay: NodeName, message: Reachability) -> None:
-        """Update the relay routes: a peer's stream to another node has ended or is new."""
+        """Update the detour through ``relay``, whose stream to another node has begun or ended."""
         self._components.peers.remove_detour(message.node, relay)
         self._greeted.pop((relay, message.node), None)
         self._components.readiness.route_lost(message.node, by=relay)

@@ -1,5 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Routes each request of a local client to the component that replies to it."""
+"""Routes each request of a local client to the component that replies to it.
+
+The clients are synodctl and the processes of the gate, await and hold units. This module handles most
+administrative commands itself: it proposes a command to the log, and replies when that command is applied.
+Without a quorum it refuses them immediately, with ExitStatus.NOT_QUORATE.
+"""
 
 from collections.abc import Callable
 from typing import Final, assert_never
@@ -65,11 +70,11 @@ from synod.model.state import Change
 from synod.planner.units.move_check import stranded
 
 TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
-"""How long an administrator's command waits to be committed: several elections."""
+"""The timeout for the commit of an administrator's command; long enough for several elections."""
 
 
 class RequestRouter:
-    """Routes requests, and refuses impossible ones at once."""
+    """Routes requests, and immediately refuses requests that cannot succeed."""
 
     def __init__(
         self,
@@ -96,14 +101,14 @@ class RequestRouter:
         self._tiebreak = tiebreak
         self._is_quorate = is_quorate
         self._is_following = is_following
-        """Whether a node has the log, or had it a moment ago."""
+        """Whether the log's own membership lists a node, as it still does shortly after a removal."""
         self._confirming: dict[int, ConfirmOff] = {}
-        """confirm-off requests that give this node a majority. They are committed once it has one."""
+        """confirm-off requests for the other of two voters. They wait for the resulting quorum."""
         self._admitting: dict[int, tuple[Admit, Usec]] = {}
-        """Joining nodes whose name is still that of a log member, with the deadline of each request."""
+        """Join requests that wait for their node name to become available, each with its deadline."""
 
     def handle(self, client: int, request: Request) -> None:
-        """Take one request; exactly one Reply follows, now or later."""
+        """Handle one request. The client gets exactly one Reply, in this step or in a later step."""
         match request:
             case GateRequest() | AwaitRequest():
                 self._start_requests.handle(client, request)
@@ -178,7 +183,8 @@ class RequestRouter:
     def _admit(self) -> None:
         """Admit the joining nodes whose names are available.
 
-        The leader would mistake a new disk under an old name for the disk of the removed voter.
+        The name of a removed node is unavailable until the log's membership has dropped it too. Otherwise
+        the leader would mistake the new node's empty disk for the disk of the removed voter.
         """
         for client, (request, until) in list(self._admitting.items()):
             is_available = request.node in self._view.state.nodes or not self._is_following(request.node)
@@ -207,7 +213,7 @@ class RequestRouter:
                 self._start_requests.handle(client, request)
             case RestartUnits():
                 if not self._remote_jobs.submit(client, request.unit, "restart"):
-                    # As systemctl: restarting what does not run starts it.
+                    # As with systemctl, restarting a unit that is not running starts it.
                     self._start_requests.handle(client, StartUnits(unit=request.unit, is_waiting=True))
             case MoveTo():
                 self._move(client, request)
@@ -217,7 +223,7 @@ class RequestRouter:
                 assert_never(request)
 
     def _move(self, client: int, request: MoveTo) -> None:
-        """Move a unit only to a node that may run it now. A user does not expect a delayed move."""
+        """Move a unit, but only to a node that may run it now: a user does not expect a delayed move."""
         row = self._view.row(request.unit)
         is_another_try = row.is_given_up_on(request.node) or row.grant_on(request.node) is not None
         obstacle = (
@@ -267,7 +273,7 @@ class RequestRouter:
             self._commit(client, command)
 
     def reconcile(self) -> None:
-        """Continue the requests that wait for a majority, a node's loss, a name, or a remote job."""
+        """Continue the requests that wait for a quorum, the loss of a node, a node name or a remote job."""
         self._remote_jobs.reconcile()
         self._admit()
         for client, request in list(self._confirming.items()):

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Builds a node's replies to queries: plain values in the JSON shapes that synodctl(1) documents."""
+"""Builds a node's replies to queries, as plain values in the JSON shapes that synodctl(1) documents.
+
+These functions only read this node's state. They need no quorum, so their results may be out of date.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
@@ -19,13 +22,13 @@ from synod.model.tickets import Ticket, lack
 from synod.planner.whatif.explain import as_data
 
 PAIR: Final = 2
-"""Nodes of a failover pair, which needs a third voter or fence devices (safety rule 7.4)."""
+"""The size of a failover pair, which needs a third voter or fence devices (docs/safety.md, 7.4)."""
 
 Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
 
 def list_nodes(node: Node) -> list[Json]:
-    """Describe every node, by name."""
+    """Describe every node, sorted by name."""
     return [_node(node, row) for _, row in sorted(node.state.nodes.items())]
 
 
@@ -59,7 +62,7 @@ def _node_state(node: Node, row: NodeRow) -> str:
 
 
 def list_units(node: Node) -> list[Json]:
-    """Describe every annotated unit of the cluster, by name."""
+    """Describe every annotated unit of the cluster, sorted by name."""
     return [_unit(node, row) for _, row in sorted(node.state.rows.items()) if row.reports or row.grants]
 
 
@@ -106,7 +109,7 @@ def _reason(node: Node, row: Row) -> str:
 
 
 def list_tickets(node: Node) -> list[Json]:
-    """Describe every ticket that was ever granted or that a unit needs, by name."""
+    """Describe every ticket that was ever granted or that a unit needs, sorted by name."""
     users: dict[str, list[Json]] = {name: [] for name in node.state.tickets}
     for unit, row in sorted(node.state.rows.items()):
         for name in row.spec.tickets if row.spec is not None else ():
@@ -120,7 +123,7 @@ def _ticket(name: str, ticket: Ticket, units: list[Json]) -> Json:
 
 
 def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
-    """Describe one unit in full; None when the cluster has none of that name."""
+    """Describe one unit in full; return None if the cluster does not know the unit."""
     row = node.state.rows.get(unit)
     if row is None:
         return None
@@ -150,7 +153,7 @@ def show(node: Node, unit: UnitName) -> dict[str, Json] | None:
 
 
 def _local_run_state(node: Node, unit: UnitName) -> Json:
-    """Return the run state with this node's name: it is not replicated, so other holders' are unknown."""
+    """Return the unit's run state on this node, with the node's name. Run states are not replicated."""
     state = node.run_state(unit)
     return None if state is None else {"node": node.view.me, "state": state.value}
 
@@ -166,7 +169,7 @@ def _spec(row: Row) -> Json:
 
 
 def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
-    """Explain where a unit runs, or why it does not; None when the cluster has none of that name."""
+    """Explain where a unit runs, or why it does not; return None if the cluster does not know it."""
     if unit not in node.state.rows:
         return None
     row = node.state.rows[unit]
@@ -180,7 +183,7 @@ def why(node: Node, unit: UnitName) -> dict[str, Json] | None:
 
 
 def status(node: Node, trouble: str = "") -> dict[str, Json]:
-    """Describe the cluster as this node sees it; ``trouble`` describes a problem of this host, if any."""
+    """Describe the cluster as this node sees it. ``trouble`` is an additional warning from the host."""
     alarms: list[Json] = [
         {"index": index, "node": alarm.node, "unit": alarm.unit, "text": alarm.text}
         for index, alarm in node.state.alarms
@@ -236,7 +239,7 @@ def _warnings(node: Node) -> list[Json]:
 
 
 def _tie(node: Node) -> str:
-    """Return why a voter in a pair that cannot reach its peer is waiting; empty if there is no tie."""
+    """Return why this voter waits for the other of two voters; empty if it does not."""
     electors = node.log_core.electors
     others = [name for name in electors if name != node.view.me and name not in node.view.connected]
     if len(electors) != PAIR or node.view.me not in electors or not others:
@@ -268,5 +271,5 @@ def list_bounds(node: Node) -> list[Json]:
 
 
 def exit_of_health(node: Node) -> ExitStatus:
-    """Return the status of ``synodctl status``: 0 when a majority answers, else 8."""
+    """Return the exit status of ``synodctl status``: SUCCESS with a quorum, else NOT_QUORATE."""
     return ExitStatus.SUCCESS if node.log_core.quorate else ExitStatus.NOT_QUORATE

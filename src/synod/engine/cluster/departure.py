@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Orderly departures: the machine shuts down, the agent stops, or the node leaves the cluster for good.
+"""Orderly departures: the machine shuts down, the agent stops, or the node leaves the cluster permanently.
 
 A node that just disappears is declared lost and is fenced. So each departure first commits the node's new
 state to the log, and only then lets units stop or the watchdog be disarmed (docs/safety.md, 4.1 and 4.2).
 Every wait has a timeout, so that a machine can shut down without a quorum.
 
-- Shutdown: commit ``leaving``, let PID 1 stop the units, and keep the agent until their ends are committed.
+- Shutdown: commit ``leaving``, let PID 1 stop the units, and keep the agent running until the log has
+  recorded that they are down.
 - Agent stop: commit ``unmanaged`` and wait until the watchdog is disarmed. The units keep running. Without
   that commit the watchdog stays armed, and the exclusive units stop when the lease expires.
 - ``synodctl leave``: see DepartureState, which docs/state-machines.md draws.
@@ -45,17 +46,21 @@ class DepartureState(Enum):
 
     STAYING = auto()
     LEAVING = auto()
-    """``leaving`` is proposed. Waits for the commit, for the release of all grants, and for a successor."""
+    """``leaving`` is proposed.
+
+    The node waits for the commit, for the release of its grants and, if it votes, for an online node that
+    can replace it.
+    """
     LEAVE_PROPOSED = auto()
     """``left`` is proposed."""
     LEAVE_COMMITTED = auto()
-    """Waits until this node is no voter: without it the remaining voters might have no majority."""
+    """The node waits until it is not a voter: without it, the other voters might lose their quorum."""
     FORCED = auto()
-    """Leaves without a quorum. Waits until no exclusive unit runs here and the watchdog is disarmed."""
+    """The node leaves without a quorum, once no exclusive unit runs here and the watchdog is disarmed."""
     FORCED_AFTER_COMMIT = auto()
     """As FORCED, but an earlier leave was committed, so a timeout cannot return to STAYING."""
     LEFT = auto()
-    """The agent was told to forget the cluster."""
+    """The Left effect was emitted, which makes the agent delete the log and the keys."""
 
 
 class DepartureInput(Enum):
@@ -129,10 +134,12 @@ class Departure:
         may_run_any: Callable[[], bool],
         may_watchdog_fire: Callable[[], bool],
     ) -> None:
-        """Take the queries that other components answer.
+        """Store the callbacks into other components.
 
-        ``hand_over`` transfers the leadership, if this node has it. ``is_needed``: this node is one of two
-        voters, and the other has no majority without it. ``may_run_any``: an exclusive unit may run here.
+        - ``hand_over`` transfers the leadership, if this node has it.
+        - ``is_needed`` returns whether this node is one of two voters, and the other voter has no majority
+          without it.
+        - ``may_run_any`` returns whether an exclusive unit may be running here.
         """
         self._view = view
         self._proposals = proposals
@@ -143,9 +150,9 @@ class Departure:
         self._may_watchdog_fire = may_watchdog_fire
         self._state = DepartureState.STAYING
         self._shutdown_clients: Final[Clients] = {}
-        """At the beginning of a shutdown: they wait until ``leaving`` is committed."""
+        """Clients that wait, at the beginning of a shutdown, until ``leaving`` is committed."""
         self._final_clients: Final[Clients] = {}
-        """At the end of a shutdown: they keep the agent running until the units' ends are committed."""
+        """Clients that keep the agent running, at the end of a shutdown, until the stops are committed."""
         self._agent_stop_clients: Final[Clients] = {}
         self._leave_clients: Final[Clients] = {}
 
@@ -205,7 +212,7 @@ class Departure:
         self._view.outbox.enqueue(self._view.specs)
         if self._view.is_member:
             self._hand_over()
-            # Never give up: the planner assigns units to this node while the log lists it as online.
+            # Retry indefinitely: the planner uses this node as long as the log lists it as online.
             self._propose(NodeState.LEAVING, FOR_EVER)
 
     def unmanage(self, client: int) -> None:
@@ -231,9 +238,9 @@ class Departure:
         return any(row.grant_on(self._view.me) is not None for row in self._view.state.rows.values())
 
     def _has_unreported_ends(self) -> bool:
-        """Whether the log lists a local instance of a per-node unit as running that is down or stopping.
+        """Whether a local instance of a per-node unit is down or stopping, but the log lists it as running.
 
-        If the agent exited now, the log would keep that error until this node returns.
+        If the agent exited now, the log would be wrong until this node returns.
         """
         view = self._view
         rows = (view.row(unit) for unit in view.specs if not view.is_exclusive(unit))
@@ -243,10 +250,10 @@ class Departure:
     # Leaving the cluster
 
     def leave(self, client: int, *, is_forced: bool = False) -> None:
-        """Stop this node's units, leave the cluster for good, and reply.
+        """Stop this node's units, leave the cluster permanently, and reply.
 
         A forced leave commits nothing, so the other nodes still list this node. The reply is NOT_CONFIGURED
-        if this node is no member, TIMEOUT after LEAVE_USEC, and OUTCOME_UNKNOWN if ``left`` was proposed
+        if this node is not a member, TIMEOUT after LEAVE_USEC, and OUTCOME_UNKNOWN if ``left`` was proposed
         and its commit was not observed.
         """
         view = self._view

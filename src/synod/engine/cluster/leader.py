@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The leader's tasks: it proposes plans, chooses the voters, and proposes the entries that depend on time.
 
-Every decision goes through the log, so a deposed leader can at worst propose a plan that is refused.
+A *plan* is a log entry that makes and revokes grants. Every decision goes through the log, so a deposed
+leader can at worst propose a plan that is refused.
 
-Three things expire: fail counts, the wait for a node that was shut down, and units that are no longer
-needed. The log has no clock, so the leader measures these times itself, from when it first saw the
-condition. A new leader starts again from zero.
+Three things have a timeout: a fail count, the wait for a node that was shut down, and a running unit that is
+no longer needed (StopWhenUnneeded=). The log has no clock, so the leader measures these times itself, from
+when it first saw the condition. A new leader starts again from zero.
 """
 
 from collections.abc import Callable, Iterator
@@ -24,16 +25,16 @@ from synod.model.transaction import is_needed
 from synod.planner.units.plan import concerned, plan
 
 UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""How long a unit may be up and unneeded: the unit that needs it may still wait for other units."""
+"""How long an unneeded unit stays up: a unit that will need it may still be waiting for other units."""
 
 TimedCommand = ForgetFailures | GiveUpWaiting | SetDesired
 """A command that the leader proposes after a timeout. It has no effect if its condition has changed."""
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""The interval between checks of members and timeouts, while any is pending. Nothing urgent waits for it."""
+"""The interval between checks of the membership and the timeouts, while any is pending. None is urgent."""
 VOTERS_AUTOMATIC_MAX: Final = 5
 """The most voters that are chosen automatically: two may be lost, and commits stay fast."""
 CATCH_UP_ENTRIES: Final = 64
-"""How far a learner may lag behind when it is promoted (Raft dissertation, section 4.2.1)."""
+"""The number of entries by which a learner may lag when it is promoted (Raft dissertation, 4.2.1)."""
 
 ChangeMembers = Callable[[Operation, NodeName], None]
 
@@ -142,7 +143,7 @@ class LeaderTasks:
     def tick(
         self, voters: tuple[NodeName, ...], learners: tuple[NodeName, ...], lag: Callable[[NodeName], int]
     ) -> None:
-        """Check the members and the timeouts, if it is time."""
+        """Check the log's membership and the timeouts, if the next check is due."""
         if not self._view.is_leading or self._check_at is None or self._check_at > self._view.now:
             return
         self._expiry.reconcile()
@@ -183,11 +184,12 @@ class LeaderTasks:
         return None
 
     def desired_voters(self, voters: tuple[NodeName, ...]) -> list[NodeName]:
-        """Choose an odd number of voters. Current voters come first, to avoid needless changes.
+        """Choose an odd number of voters. Current voters are preferred, to avoid needless changes.
 
-        Two nodes have one voter, because with two the loss of either would stop both (docs/safety.md, 7.4).
-        The exception is a pair that can fence each other (fencing/two_node.py). A witness votes if it makes
-        the number odd, and never alone.
+        A cluster of two nodes has a single voter, because with two voters the loss of either would end the
+        quorum (docs/safety.md, 7.4). The exception is a pair that can fence each other
+        (fencing/two_node.py). A witness votes only if that makes the number odd, and is never the only
+        voter.
         """
         nodes = {
             name: node

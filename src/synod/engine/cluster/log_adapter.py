@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Connects the node to its log: queues events for it, dispatches its effects, and takes snapshots.
 
+The log is a state machine of its own (LogCore). It is either the built-in Raft, or a client of an *external*
+log in etcd, in which case no node is a voter.
+
 Each node takes a snapshot when the entries since the last snapshot are larger than the state. So the cost
 per entry does not grow with the state, and the log stays below twice the size of the state. Changed rows are
 encoded in batches over several steps, so that a large state does not delay heartbeats.
@@ -29,7 +32,7 @@ from synod.model.state import Change
 TRANSFER_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The interval between a witness's attempts to transfer the leadership."""
 GROWTH_BYTES_MIN: Final = 1 << 20
-"""The least growth of the log before a snapshot: a few thousand entries, which a new agent replays."""
+"""The minimum growth of the log between snapshots: a few thousand entries, which a new agent replays."""
 ROWS_MAX: Final = 500
 """The number of rows that are encoded in one step, which then takes at most 10 ms."""
 
@@ -41,10 +44,10 @@ class Consumer(Protocol):
         """Apply one entry."""
 
     def installed(self, snapshot: effects.Install) -> None:
-        """Replace all state."""
+        """Replace the replicated state with a snapshot."""
 
     def log_failed(self, text: str) -> None:
-        """Note that this node cannot take part in the log any more."""
+        """Handle a permanent failure of the log on this node; ``text`` is the message for the journal."""
 
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
         """Record the leader. No earlier leader was confirmed by a majority after ``confirmed_at``."""
@@ -96,7 +99,7 @@ class LogAdapter:
         return self._view.me in electors and len(others) == 1 and self._may_lead(others[0])
 
     def confirm(self, token: int) -> None:
-        """Ask a majority to confirm this node's leadership. Consumer.confirmed() gets the result."""
+        """Start a round in which a majority confirms this leader. Consumer.confirmed() gets the result."""
         self.post(events.ReadIndexRequest(token=token))
 
     def lag(self, peer: NodeName) -> int:
@@ -140,8 +143,8 @@ class LogAdapter:
     def offer_to(self, peer: NodeName) -> bool:
         """Offer the leadership to a disconnected peer; return False if the log cannot make an offer.
 
-        Only an external log can: the peer learns of the offer from it, and becomes the leader only if it is
-        alive.
+        Only an external log can make an offer. The peer receives the offer from that log, and becomes the
+        leader only if it is alive.
         """
         if self._log_core.voters:
             return False
@@ -154,7 +157,10 @@ class LogAdapter:
         return self._log_core.voters or tuple(self._view.state.nodes)
 
     def drive(self, consumer: Consumer) -> bool:
-        """Pass the queued events to the log and dispatch its effects; return whether any was not a Send."""
+        """Pass the queued events to the log, and dispatch its effects.
+
+        Returns whether any effect was not a Send, so that the node may have further work.
+        """
         inbox, self._inbox = self._inbox, []
         has_update = False
         for event in inbox:
@@ -207,7 +213,7 @@ class LogAdapter:
 
 
 class Compaction:
-    """Measures the growth of the log, and gives it snapshots."""
+    """Measures the growth of the log, and passes snapshots to it so that it can drop old entries."""
 
     def __init__(self, view: NodeView, post: Callable[[Compact], None], growth_bytes_min: int) -> None:
         self._view = view

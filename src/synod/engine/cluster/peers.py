@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Keeps a stream to every member, and records which peers are connected or reachable through a relay."""
+"""Keeps a stream to every member, and records which peers are connected or reachable through a relay.
+
+A *stream* is the TLS connection between two agents. A *detour* is a route to a disconnected node through a
+relay: a peer that is connected to both nodes.
+"""
 
 from collections.abc import Iterable
 
@@ -49,14 +53,14 @@ class Peers:
             self.remove_detour(node, peer)
 
     def replayed(self) -> None:
-        """After the replay of the log: request every stream again, and drop those to former members."""
+        """Request every stream again after the replay of the log, and close streams to former members."""
         past = tuple(self._links)
         self._links.clear()
         self.reconcile()
         self._drop(name for name in past if name not in self._links)
 
     def reconcile(self) -> None:
-        """Keep a stream to every member. A node that has left keeps its stream, to learn of the commit.
+        """Keep a stream to every member. A node that has left keeps its stream, to receive that commit.
 
         During a replay, streams are only added. An old entry may remove a member or name an old certificate.
         Acting on it could disconnect this node from the leader, and then the replay would never end.

@@ -4,6 +4,8 @@
 Nothing here is proof (docs/safety.md, section 1): no node is declared lost, fenced or replaced because of a
 suspicion. A suspicion is shown to administrators, and cancels the peer's last answer to a probe. Such an
 answer only makes the failure detector wait, and for no longer than a lease.
+
+Gossip also carries *facts*: key-value pairs that each node publishes about itself, for display.
 """
 
 from dataclasses import dataclass
@@ -100,7 +102,7 @@ class Suspicions:
 
     @property
     def is_unreliable(self) -> bool:
-        """Whether this node may miss live peers because of its own link or a stall."""
+        """Whether live peers may appear dead, because of this node's own network link or a recent stall."""
         return not self._is_link_up or self._unreliable_until > self._view.now
 
     def has_answered_probe(self, peer: NodeName, since: Usec) -> bool:

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Tracks the requests that this node has sent to PID 1: its jobs, and its requests to read a unit again.
 
-A component that asks for a job may pass a callback. The tracker calls it once, when the job has ended.
+A component that requests a job may pass a callback. The tracker calls it once, when the job has ended.
 
-PID 1 does not say who asked for a job. So before the node stops an annotated unit it writes a *stop mark* to
-/run, which tells this agent and its successor that the stop is not an administrator's request.
+PID 1 does not report which client requested a job. So before the node stops an annotated unit, it writes a
+*stop mark* to /run. The mark shows this agent, and the next agent, that the stop is not an administrator's
+request (docs/safety.md, 6.4).
 
 A unit is *stale* from invalidate() until PID 1 has answered that request. Its observed state may be older
 than this node's last action, so it does not prove that the unit is down.
@@ -58,7 +59,7 @@ class JobTracker:
     def run(
         self, verb: str, unit: UnitName, on_done: OnDone | None = None, *, is_user_requested: bool = False
     ) -> int:
-        """Ask PID 1 for a job of the type ``verb``, and return this node's number for it.
+        """Request a job of the type ``verb`` from PID 1, and return this node's number for it.
 
         ``is_user_requested`` marks a job that an administrator requested (synodctl restart).
         """
@@ -73,7 +74,7 @@ class JobTracker:
         return job
 
     def stop(self, unit: UnitName, on_done: OnDone | None = None) -> int:
-        """Write the stop mark of an annotated unit, ask for its stop job, and return the job's number."""
+        """Write the stop mark of an annotated unit, request its stop job, and return the job's number."""
         if unit not in self._stop_marks:
             self._stop_marks[unit] = self._now()
             self._outbox.put(MarkStop(unit=unit))
@@ -83,7 +84,7 @@ class JobTracker:
         return job
 
     def job_done(self, done: JobDone) -> None:
-        """Forget a finished job, and pass its result to the component that asked for it."""
+        """Forget a finished job, and pass its result to the component that requested it."""
         job = done.job
         self._starts.pop(job, None)
         self._automatic.pop(job, None)
@@ -107,7 +108,10 @@ class JobTracker:
         return unit in self._starts.values()
 
     def is_started_automatically(self, unit: UnitName) -> bool:
-        """Whether the unit has such a job that no administrator requested. Its awaits propose no start."""
+        """Whether an unfinished job that no administrator requested may start the unit.
+
+        The awaits that such a job pulls in do not propose a start of their providers.
+        """
         return unit in self._automatic.values()
 
     def is_being_stopped(self, unit: UnitName) -> bool:
@@ -117,7 +121,7 @@ class JobTracker:
     # Stop marks
 
     def is_own_stop(self, unit: UnitName) -> bool:
-        """Whether this agent or an earlier agent of this boot asked for the unit's stop job."""
+        """Whether this agent or an earlier agent of this boot requested the unit's stop job."""
         return unit in self._stop_marks
 
     @property
@@ -138,7 +142,7 @@ class JobTracker:
     # Stale units
 
     def invalidate(self, unit: UnitName) -> None:
-        """Mark a unit as stale, and ask PID 1 for its state."""
+        """Mark a unit as stale, and request its state from PID 1."""
         self._last_refresh += 1
         self._stale[unit] = self._last_refresh
         self._outbox.put(RefreshUnit(refresh_id=self._last_refresh, unit=unit))

@@ -38,9 +38,9 @@ class LeaseInput(Enum):
     NOT_REQUIRED = auto()
     """The log lists this node as leaving, left or unmanaged, or does not list it."""
     WATCHDOG_ANNOUNCED = auto()
-    """The log says that this node has a watchdog."""
+    """The log records that this node has a watchdog."""
     WATCHDOG_WITHDRAWN = auto()
-    """The log no longer says that this node has a watchdog."""
+    """The log no longer records that this node has a watchdog."""
 
 
 LEASE_TRANSITIONS: Final = Transitions({

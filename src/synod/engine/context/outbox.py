@@ -86,7 +86,7 @@ class Outbox:
     # Work queue
 
     def enqueue(self, units: Iterable[UnitName]) -> None:
-        """Have units reconciled before this step ends. A unit that is already queued keeps its position."""
+        """Queue units to be reconciled in this step. A unit that is already queued keeps its position."""
         for unit in units:
             self._work_queue[unit] = None
 

@@ -2,7 +2,8 @@
 """Proposals: commands that this node has submitted to the log, and the callbacks that wait for them.
 
 Every proposal carries a request id that the log applies at most once, so it is safe to retry after a lost
-reply or a leader change. After a timeout the outcome is unknown: the command may still be committed.
+reply or a leader change. A proposal is *settled* when its entry is applied, when it times out, or when it is
+withdrawn. In the last two cases the outcome is unknown: the command may still be committed.
 """
 
 from collections.abc import Callable
@@ -95,7 +96,7 @@ class Proposals:
                 proposal.settled(change)
 
     def tick(self) -> None:
-        """Retry or expire the proposals whose time has come."""
+        """Retry the proposals that are due for a retry, and settle those that have timed out."""
         for sequence, proposal in list(self._pending.items()):
             if proposal.deadline <= self._now:
                 del self._pending[sequence]

@@ -1,5 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The saved state that this agent has found or written. The agent may be killed after any step."""
+"""The saved state: records in /run/synod/state that this agent keeps for the next agent of this boot.
+
+The records hold facts that neither the log nor PID 1 knows, such as a start that is still pending. The agent
+may be killed after any step, so a changed record is written in the step that changes it.
+synod/model/saved_state.py defines the records.
+"""
 
 from typing import Final
 
@@ -48,12 +53,12 @@ class SavedStates:
 
     @property
     def committed_holds(self) -> list[UnitName]:
-        """The units whose hold waits although the log has the stop request."""
+        """The units whose hold is still waiting although the stop request is committed."""
         holds = (name for name, record in self._records.items() if isinstance(record, SavedHold))
         return [unit for unit in map(subject_of, holds) if self.hold(unit).is_committed]
 
     def run(self, unit: UnitName) -> SavedRun:
-        """Return a unit's record. It may be of the other kind, if Instances= has changed since."""
+        """Return a unit's own record. Its kind (exclusive or per-node) is outdated if Instances= changed."""
         run = self._records.get(unit)
         return run if isinstance(run, SavedExclusiveRun | SavedPerNodeRun) else _NO_PER_NODE_RUN
 
@@ -78,11 +83,11 @@ class SavedStates:
         return record if isinstance(record, SavedPendingTarget) else NO_PENDING_TARGET
 
     def save(self, unit: UnitName, record: SavedState) -> None:
-        """Replace the record of this kind. The file is written only if a field's value changes."""
+        """Replace the unit's record of the same type. The file is written only if a value changes."""
         name, known = self._slot(unit, record)
         if record == known:
             return
-        # When Instances= changes, a record of the other kind may hold the same values.
+        # When Instances= changes the kind of a unit, the old record may hold the same values as the new.
         if type(record) is type(known) or non_default_fields(record) != non_default_fields(known):
             self._records[name] = record
             self._view.outbox.put(WriteSavedState(unit=name, saved_state=record))

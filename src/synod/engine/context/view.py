@@ -42,7 +42,7 @@ class NodeView:
         has_log: bool = True,
         stops: tuple[UnitName, ...] = (),
     ) -> None:
-        """``agent`` grows with every start of the agent; ``stops`` are an earlier agent's stop marks."""
+        """``agent`` increases with every agent start; ``stops`` are an earlier agent's stop marks."""
         self.me: Final = me
         self.boot = boot
         """This node's incarnation. A node that was fenced returns as a new incarnation."""
@@ -167,7 +167,7 @@ class NodeView:
     def share_peers(
         self, connected: Mapping[NodeName, None], detours: Mapping[NodeName, Mapping[NodeName, None]]
     ) -> None:
-        """Publish the connected peers, and for each other node the peers that are connected to it."""
+        """Publish the connected peers and, for each disconnected node, the peers that can relay to it."""
         self.connected, self.detours = connected, detours
         self.outbox.share_connected(connected)
 
@@ -192,9 +192,9 @@ class NodeView:
         self.open_gates = gates
 
     def share_overridden(self, units: Mapping[UnitName, Sequence[tuple[UnitName, int]]]) -> None:
-        """Publish the instances that an administrator started while the log kept them stopped.
+        """Publish the per-node instances that an administrator started while the log kept them stopped.
 
-        Each has the (unit, log index) pairs that kept it stopped at that time.
+        Each unit maps to the stops that kept it down at that time, as (stopped unit, log index) pairs.
         """
         self._overridden = units
 
@@ -243,7 +243,10 @@ class NodeView:
 
     @property
     def is_fenceable(self) -> bool:
-        """Whether another node's fence device replaces this node's watchdog. Evaluated in every step."""
+        """Whether another online node has a fence device for this node, which replaces the watchdog.
+
+        This is evaluated in every step, so it must be cheap.
+        """
         if self.is_self_fencing:
             return False
         for name, row in self.state.nodes.items():
@@ -293,7 +296,7 @@ class NodeView:
         return (spec is not None and spec.is_exclusive) or (own is not None and own.is_exclusive)
 
     def is_spec_committed(self, unit: UnitName) -> bool:
-        """Whether the log has this node's current annotation of the unit, which may allow fewer copies."""
+        """Whether the log has this node's current annotation of the unit, which may lower Instances=."""
         own, text = self.specs.get(unit), self.row(unit).reports.get(self.me, "")
         return own is None or self.state.specs.is_same(text, own)
 
@@ -306,7 +309,10 @@ class NodeView:
         return stopping_cause(self.state.rows, unit, self._overridden.get(unit, ()))
 
     def must_stop_for_lease(self, unit: UnitName) -> bool:
-        """Whether the expiring lease stops the unit: others may take it over, or its annotation says so."""
+        """Whether the unit must stop because the lease is expiring.
+
+        That is the case if other nodes may take the unit over, or if it has OnQuorumLoss=stop.
+        """
         if self.lease_state is not LeaseState.EXPIRING:
             return self.lease_state is LeaseState.EXPIRING_MUST_STOP
         spec = self.spec(unit)
@@ -323,7 +329,7 @@ class NodeView:
         return unit in self.open_gates or self.jobs.is_stale(unit) or self.jobs.is_being_started(unit)
 
     def is_without_hold(self, unit: UnitName) -> bool:
-        """Whether the unit is up and its hold is down. That lasts if the gate closed during the start."""
+        """Whether the unit is up and its hold is down. This persists if the gate closed during the start."""
         return self.observed(unit).is_up and self.observed(hold_of(unit)).is_down
 
     @property

@@ -1,26 +1,27 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The failure detector: the leader declares nodes lost, and obtains proof that they run nothing.
 
-Declaring a node lost is only an opinion, and only ends the renewal of its lease. Its grants move on proof
-(docs/safety.md, sections 1 and 2): a fence device has confirmed, or its lease has expired and it has a
-watchdog.
+Declaring a node lost proves nothing, and only ends the renewal of its lease. Its grants move only after
+proof (docs/safety.md, sections 1 and 2): a fence device has confirmed that the node is off, or the node has
+a watchdog and its lease has expired.
 
 A node is lost when:
 
 - its stream had a heartbeat timeout, and no other peer is connected to it;
 - its stream was reset and is not back after RESET_USEC. A reset shows that the machine is alive, and its
   agent is probably restarting;
-- it has a watchdog and its lease has expired, whoever is connected to it: its units have stopped. Before
-  that happens, a leader that cannot reach the node transfers the leadership to a voter that can.
+- it has a watchdog and its lease has expired, even if peers are connected to it: its units have stopped.
+  Before that happens, a leader that cannot reach the node transfers the leadership to a voter that can.
 
 The first two conclusions are postponed:
 
 - while a peer is connected to the node;
-- for one lease after the loss if the node has answered a gossip probe, unless gossip suspects it again;
+- for the length of a lease after the end of the stream, if the node has answered a gossip probe, unless
+  gossip suspects it again;
 - while the leader's own link is down, and shortly after that or after the leader was stalled;
-- until a majority of the voters has confirmed the leader since the loss. With an external log no node votes,
-  so a leader that reaches less than half of the other nodes first offers the leadership to those it cannot
-  reach;
+- until a majority of the voters has confirmed the leader since the end of the stream. With an external log
+  no node votes, so a leader that reaches less than half of the other nodes first offers the leadership to
+  the nodes that it cannot reach;
 - for RESET_USEC after the leader, having had no stream at all, got its first stream back.
 """
 
@@ -61,12 +62,12 @@ class _Loss:
 
     @property
     def reported_at(self) -> Usec:
-        """When all peers have reported whether they are connected to the node."""
+        """The time by which all peers have reported whether they are connected to the node."""
         return Usec(self.since + SILENT_USEC)
 
     @property
     def missed_at(self) -> Usec:
-        """When no peer is connected to the node any more, if it is dead."""
+        """The time by which every peer has lost its stream to the node, if the node is dead."""
         return Usec(self.since + MISSED_USEC)
 
     @property
@@ -110,7 +111,7 @@ class FailureDetector:
 
     @property
     def deadline(self) -> Usec | None:
-        """When a conclusion may change; None unless this node is the leader."""
+        """The next time at which a node may become lost or fenced; None unless this node is the leader."""
         if not self._view.is_leading:
             return None
         deadlines = [self._lease.expires_at(name) for name in self._view.state.nodes]
@@ -136,7 +137,7 @@ class FailureDetector:
         return self._loss(name).since
 
     def _loss(self, name: NodeName) -> _Loss:
-        """Return how a node's stream ended. A node that was never connected counts as reset now."""
+        """Return how a node's stream ended. A node that was never connected is treated as reset now."""
         return self._losses.setdefault(name, _Loss(self._view.now, is_silent=False))
 
     # Connections
@@ -191,7 +192,7 @@ class FailureDetector:
     # Conclusions
 
     def step_down(self) -> None:
-        """Withdraw the proposals that declare nodes lost: this node may have been the isolated node."""
+        """Withdraw the proposals that declare nodes lost: this former leader may have been isolated."""
         for number in list(self._proposed.values()):
             self._proposals.withdraw(number)
 
@@ -212,13 +213,17 @@ class FailureDetector:
         if not reason or name in self._proposed or (self._reaches_few and self._offer(name)):
             return
         self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
-        # A withdrawn proposal may be in the log. Without `since`, a second entry would void its proofs.
+        # A withdrawn proposal may still be in the log. Without `since`, a second entry would invalidate the
+        # proofs of fencing that refer to the first.
         command = SetNode(node=name, state=NodeState.LOST, since=row.since)
         self._proposed[name] = self._proposals.put(command, lambda _: self._proposed.pop(name, None))
 
     @property
     def _reaches_few(self) -> bool:
-        """Whether this node may be the isolated node. With only two nodes that cannot be decided."""
+        """Whether this node reaches less than half of the other online nodes, and so may be isolated.
+
+        With only two nodes that cannot be decided, and the result is False.
+        """
         nodes = self._view.state.nodes.items()
         others = [name for name, row in nodes if row.state is NodeState.ONLINE and name != self._view.me]
         reached = sum(name in self._view.connected for name in others)
@@ -234,7 +239,7 @@ class FailureDetector:
         return True
 
     def _reason(self, name: NodeName, row: NodeRow) -> str:
-        """Return why a node counts as lost, or an empty string."""
+        """Return why a node is considered lost, or an empty string."""
         if row.has_watchdog and self._lease.has_expired(name):
             return "its lease has expired"
         if name in self._view.connected:
@@ -250,14 +255,15 @@ class FailureDetector:
     def _is_only_out_of_reach(self, name: NodeName) -> bool:
         """Whether the peers that report a connection to a node have had time to notice its death.
 
-        A needless transfer of the leadership delays the takeover, because a new leader counts leases anew.
+        If so, the node is alive and only this node cannot reach it. A needless transfer of the leadership
+        would delay the takeover, because a new leader counts the leases again.
         """
         loss = self._loss(name)
         is_alive = self._suspicions.has_answered_probe(name, loss.since)
         return (loss.reported_at if is_alive else loss.missed_at) <= self._view.now
 
     def loss_reason(self, name: NodeName) -> str:
-        """Return why a disconnected node counts as lost, or an empty string if it may still be alive."""
+        """Return why a disconnected node is considered lost, or an empty string if it may still be alive."""
         loss = self._loss(name)
         if self._is_connected_to_others(name):
             return ""

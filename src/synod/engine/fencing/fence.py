@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Fence requests: the leader tries one fence device after another, and the node with the device runs it.
 
-A device's confirmation is proof, however late it arrives. A failure or a timeout proves nothing. Each
-request names an incarnation, so that a machine that has rebooted since is not fenced.
+A device's confirmation is proof, however late it arrives. A failure or a timeout proves nothing
+(docs/safety.md, 3.4). Each request names an incarnation, so that a machine that has rebooted since is not
+fenced.
 """
 
 from dataclasses import dataclass, field
@@ -22,7 +23,7 @@ from synod.model.state import ClusterState
 RETRY_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The pause after every device has failed."""
 ANSWER_USEC: Final = Usec(60 * USEC_PER_SEC)
-"""The time after which a device without a result has failed. Slow devices take half a minute."""
+"""The timeout of a fence request. Slow devices take half a minute."""
 
 
 def hint(name: NodeName) -> str:
@@ -47,7 +48,7 @@ class _Attempts:
 
 
 class Fencing:
-    """Sends fence requests, executes those of other nodes, and proposes the proofs."""
+    """Sends fence requests, executes the requests of other nodes, and proposes the proofs to the log."""
 
     def __init__(self, view: NodeView, proposals: Proposals) -> None:
         self._view = view
@@ -164,11 +165,11 @@ class Fencing:
     def is_proved_off(self, name: NodeName) -> bool:
         """Whether a node was proved to be off since it last connected.
 
-        The result of a request that was sent before that connection does not count.
+        The result of a request that was sent before that connection is ignored.
         """
         return name in self._proved_off
 
-    # The device's side
+    # The side of the node that has the device
 
     def receive_request(self, peer: NodeName, order: FenceOrder) -> None:
         """Run this node's fence device, unless the target is connected or is a new incarnation."""

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The node lease: for how long no other node takes over this node's exclusive units (docs/safety.md, 3).
+"""The node lease: the time in which no other node takes over this node's exclusive units.
+
+The rules are in docs/safety.md, section 3.
 
 Holder. Each node regularly sends a LeaseRequest to the leader. The leader replies only after a majority has
 confirmed its leadership in a round that began after the request arrived (Raft's ReadIndex). The holder
@@ -9,7 +11,7 @@ lease look older, and clocks need not agree: they only have to run at nearly the
 With the default timing, these things happen at these ages:
 
 - 0.5 s: the holder sends its next request.
-- 2 s (``stop_at``): the lease is no longer fresh. LeaseState says which units have to stop.
+- 2 s (``stop_at``): the lease is no longer *fresh*. LeaseState determines which units have to stop.
 - 4.75 s (``lease`` minus ``spare``): the watchdog resets the machine.
 - 5.55 s (``takeover``), by the leader's clock: the leader may declare the node fenced.
 
@@ -17,12 +19,13 @@ Leader. A node's lease cannot be younger than the leader's last reply to that no
 lease from the last time at which one of its voters confirmed an earlier leader. No earlier leader had a
 majority after that time, so no later request can have renewed a lease.
 
-The log records the length of each node's lease (LeaseSec=). An entry that lengthens a lease counts as a
+The log records the length of each node's lease (LeaseSec=). An entry that lengthens a lease is treated as a
 change of the node's state, and so invalidates every proof of fencing that was computed with the shorter
 lease.
 
 A confirmation round costs a message to every node and back. To let all leases share one round, each reply
-tells the holder to ask again just before the leader renews its own lease. That never delays a request.
+directs the holder to send its next request just before the leader renews its own lease. That never delays a
+request.
 """
 
 from collections.abc import Callable
@@ -39,7 +42,7 @@ from synod.model.rows import LEASE_USEC, NodeRow
 UNANSWERED_MAX: Final = 16
 """Number of unanswered requests that are remembered. Older requests could not renew a default lease."""
 AHEAD_USEC: Final = Usec(10 * USEC_PER_MSEC)
-"""How long before the leader's own renewal the other nodes send theirs: a round trip and a late timer.
+"""How long before the leader's own renewal the other nodes renew; allows for a round trip and a late timer.
 
 A request waits for the leader's renewal for at most twice this time; otherwise it gets a round of its own.
 """
@@ -93,7 +96,7 @@ class Lease:
         self._view = view
         self._confirm = confirm
         self.usual: Final = timing
-        """The timing of a node for which the log records no longer lease."""
+        """The timing of a node for which the log does not record a longer lease."""
         self._requested: Final = replace(timing, lease=timing.asked)
         self.leader: NodeName | None = None
 
@@ -125,7 +128,10 @@ class Lease:
 
     @property
     def timing(self) -> LeaseTiming:
-        """This node's timing: the requested length, as far as the log records it for this incarnation."""
+        """This node's timing: the requested length, limited to the length that the log records.
+
+        A length that the log records for another incarnation does not apply.
+        """
         row = self._view.state.nodes.get(self._view.me)
         if row is None or row.boot != self._view.boot:
             return self.usual
@@ -133,7 +139,7 @@ class Lease:
 
     @property
     def reset_age(self) -> Usec | None:
-        """The length of this node's lease if the log says that the node has a watchdog, else None."""
+        """The length of this node's lease if the log records that the node has a watchdog, else None."""
         row = self._view.state.nodes.get(self._view.me)
         return self.timing.lease if row is not None and row.has_watchdog else None
 
@@ -187,7 +193,7 @@ class Lease:
             self._begun_at = self._renew_at = self._view.now
 
     def renew_now(self) -> None:
-        """Send the next request at once, and do not let it wait for a shared confirmation round."""
+        """Send the next request immediately, and do not let it wait for a shared confirmation round."""
         if self._renew_at is not None:
             self._renew_at, self._is_urgent = self._view.now, True
 
@@ -196,7 +202,7 @@ class Lease:
         self.is_abandoned, self._renew_at = True, None
 
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
-        """Record the current leader, and renew at once if it is a new leader.
+        """Record the current leader, and renew immediately if the leader has changed.
 
         No earlier leader was confirmed by a majority after ``confirmed_at``.
         """
@@ -211,7 +217,7 @@ class Lease:
         self.leader = leader
 
     def tick(self) -> None:
-        """Send a renewal request if its time has come."""
+        """Send a renewal request if it is due."""
         if self._renew_at is not None and self._renew_at <= self._view.now:
             # The leader renews slightly early, so that its confirmation round replaces the next heartbeat.
             ahead = AHEAD_USEC if self._counted_from is not None else 0

@@ -5,9 +5,9 @@ Invariants:
 
 1. While a process of a unit is left, the node keeps the grant, so no other node takes over (docs/safety.md,
    2.2).
-2. To fence itself, a node stops renewing its lease once the log says that it has a watchdog. As in a
+2. To fence itself, a node stops renewing its lease once the log records that it has a watchdog. As in a
    partition, its other units then stop in order, and the expiry of the lease is the proof for all of them.
-3. A node does not fence itself if the other voters are no majority without it: that would stop more units.
+3. A node does not fence itself if the other voters would lose their quorum: that would stop more units.
 """
 
 from collections.abc import Callable
@@ -40,7 +40,7 @@ class StopFailures:
         self._check_at: dict[UnitName, Usec] = {}
         """The units that should have stopped and have not, each with the time of its next check."""
         self._failures: dict[UnitName, int] = {}
-        """The number of stop jobs that each unit has survived. The second failure is escalated."""
+        """The number of stop jobs that each unit has survived. The second failure raises an alarm."""
         self._stop_failed: dict[UnitName, None] = {}
         view.share_stop_failed(self._stop_failed)
         self._alarms: dict[UnitName, str] = {}
@@ -91,7 +91,7 @@ class StopFailures:
             self._view.set_self_fencing(is_self_fencing=bool(self._fence_for))
 
     def tick(self) -> None:
-        """Escalate for units with leftover processes, and let failed stops be retried."""
+        """Raise the alarm for units with leftover processes, and let failed stops be retried."""
         view = self._view
         for unit in [unit for unit, check_at in self._check_at.items() if check_at <= view.now]:
             self._check_at[unit] = Usec(view.now + TIMEOUT_USEC)

@@ -3,13 +3,13 @@
 
 The bound is computed from the configuration. It excludes the start of the unit and of its requirements.
 
-- A slow stop adds nothing: a partitioned node is reset by its watchdog, whatever TimeoutStopSec= says.
+- A slow stop adds nothing: a partitioned node is reset by its watchdog, regardless of TimeoutStopSec=.
 - The loss of the leader adds an election, during which the leases keep aging.
-- If the other voters are no majority without the node, there is no takeover.
+- If the other voters have no quorum without the node, there is no takeover.
 - Of two voters with fence devices, the survivor may wait for the fencing delay before it uses its device.
 - An etcd that keeps the log is assumed to have its default timeouts and to keep its majority. Its members
   may run anywhere, so the loss of any node may also be the loss of etcd's leader. A pending write then
-  appears after etcd's election, and leases count from there.
+  appears after etcd's election, and leases are counted from that time.
 """
 
 from dataclasses import dataclass
@@ -45,11 +45,11 @@ class Bound:
 
     unit: UnitName
     worst: Usec | None
-    """If another node was the leader."""
+    """The bound if the lost node was not the leader."""
     worst_of_leader: Usec | None
-    """If the lost node was the leader."""
+    """The bound if the lost node was the leader."""
     slowest: NodeName | None
-    """The node whose loss takes that long."""
+    """The node whose loss has the bound ``worst``."""
     why_never: str = ""
 
 
@@ -60,7 +60,10 @@ def bounds(
     voters: tuple[NodeName, ...],
     vacancy: Usec = NONE,
 ) -> list[Bound]:
-    """Compute the bound of every exclusive unit, sorted by name. ``vacancy`` is as in LogCore."""
+    """Compute the bound of every exclusive unit, sorted by name.
+
+    ``vacancy`` is the time for which an external log may keep a lost leader (``LogCore.vacancy``).
+    """
     leadership = _leadership(state, timing, voters)
     pair = voters if len(voters) == PAIR else ()
     ties = {name: FENCING_DELAY_USEC if name in pair else NONE for name in state.nodes}
@@ -115,7 +118,7 @@ def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadershi
 
     A node that can send but not receive keeps sending until its own heartbeat timeout, so its peers notice
     after two timeouts. Until then the leadership may move to a voter that has not noticed yet, and that
-    voter counts the lease anew. ``leadership`` is the duration of an election that has to come first.
+    voter counts the lease again. ``leadership`` is the duration of an election that has to come first.
     """
     devices = sum(1 for row in state.nodes.values() if node in row.fences)
     missed = 2 * _heartbeat_timeout(state)
@@ -139,9 +142,10 @@ def _leadership(state: ClusterState, timing: Timing, voters: tuple[NodeName, ...
 
 
 def is_survived(state: ClusterState, node: NodeName, voters: tuple[NodeName, ...]) -> bool:
-    """Whether the other voters are a majority without a node, or the last voter can fence it.
+    """Whether the cluster keeps its quorum when it loses a node.
 
-    Always true with an external log, where no node votes.
+    That is the case if the other voters are a majority, or if the remaining voter of a pair can fence the
+    node. It is always true with an external log, where no node votes.
     """
     left = [name for name in voters if name != node]
     breaks_tie = len(left) == 1 and len(voters) == PAIR and node in state.nodes[left[0]].fences

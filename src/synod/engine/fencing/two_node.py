@@ -2,9 +2,9 @@
 """Decides which of two voters continues when they lose their connection (docs/safety.md, 7.4).
 
 Neither has a majority, so neither may commit. A voter may continue alone once it has proved that the other
-is off, by a fence device or by an administrator's confirmation. An expired lease is not enough, because it
-does not show what the other voter has committed. log/protocol/two_node.py states the requirements; this
-module obtains the proof.
+voter, its *partner*, is off: by a fence device or by an administrator's confirmation. An expired lease is
+not enough, because it does not show which entries the partner has committed. log/protocol/two_node.py states
+the requirements; this module obtains the proof.
 
 Both voters may be alive and have a fence device. To avoid a fence race, the voter with fewer grants waits
 for longer than a device takes to act. If that voter is the survivor, it continues that much later. An
@@ -23,7 +23,7 @@ from synod.log.protocol.interface import LogCore
 from synod.model.commands import NodeState
 
 FENCING_DELAY_USEC: Final = Usec(3 * USEC_PER_SEC)
-"""The time within which the other voter's fence device has acted (synod.fence(5))."""
+"""The wait of the voter with fewer grants, within which the partner's device acts (synod.fence(5))."""
 ACTIVE_STATES: Final = (NodeState.ONLINE, NodeState.LOST)
 """A node that is leaving or unmanaged is not fenced, and does not fence its partner."""
 
@@ -55,7 +55,7 @@ class TieBreak:
 
     @property
     def deadline(self) -> Usec | None:
-        """When reconcile() may come to another result."""
+        """The next time at which reconcile() may have work; None if no timer is running."""
         partner = self.partner
         if partner is None:
             return None

@@ -19,10 +19,10 @@ Invariants:
 4. A fenced node returns as a new incarnation, and only after it has observed that no exclusive unit of the
    old incarnation is running.
 
-This module drives three state machines, which docs/state-machines.md draws: LeaseState (what units may do),
-WatchdogState (the service) and WatchdogJob (this agent's job for the service). The last two are separate
-because PID 1 reports a unit's state and a job's result independently, and because an earlier agent or an
-administrator may also start or stop the service.
+This module drives three state machines, which docs/state-machines.md draws: LeaseState (whether units may
+run), WatchdogState (the service) and WatchdogJob (this agent's job for the service). The last two are
+separate because PID 1 reports a unit's state and a job's result independently, and because an earlier agent
+or an administrator may also start or stop the service.
 """
 
 from collections.abc import Iterator
@@ -117,7 +117,7 @@ class ExclusiveUnits(Protocol):
     """The controller of this node's exclusive units."""
 
     def granted(self) -> Iterator[UnitName]:
-        """Yield the units whose gates may have to open at any moment, and which so need the watchdog."""
+        """Yield the units that need the watchdog, because their gates may have to open at any moment."""
 
     @property
     def may_run_any(self) -> bool:
@@ -143,7 +143,8 @@ class WatchdogControl:
         self.may_fire = False
         """Whether the service was active or being started at the last reconcile().
 
-        This errs in the other direction than WatchdogState: it stays true until a stop has completed.
+        WatchdogState becomes DISARMED as soon as a stop begins. This stays true until the stop has
+        completed.
         """
 
     def reconcile(self) -> None:
@@ -195,13 +196,13 @@ class WatchdogControl:
 
     @property
     def _is_announced(self) -> bool:
-        """Whether the log says that this node has a watchdog."""
+        """Whether the log records that this node has a watchdog."""
         row = self._view.state.nodes.get(self._view.me)
         return row is not None and row.has_watchdog
 
     @property
     def _needs_watchdog(self) -> bool:
-        """Whether the other nodes rely on the watchdog, are about to, or have no fence device instead."""
+        """Whether the watchdog is announced, is being announced, or is not replaced by a fence device."""
         view = self._view
         return self._is_announced or view.is_announcing_watchdog or not view.is_fenceable
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Encodes and decodes the messages between agents.
 
-The tags are part of the wire protocol. A tag is never reused, and a new field goes last and has a default
-(architecture, decision 16).
+The tags are part of the wire protocol, and a tag is never reused. A new field must come last and have a
+default (see synod/base/codec.py).
 """
 
 from typing import Final
@@ -52,12 +52,12 @@ _Message = Message | PeerMessage | Relay
 
 
 def encode_message(message: _Message) -> bytes:
-    """Return the bytes of a message."""
+    """Encode a message. Raises TooLargeError if it exceeds MESSAGE_BYTES_MAX."""
     return _CODEC.encode(message)
 
 
 def decode_message(data: bytes) -> _Message:
-    """Decode a message from a peer. Raise MalformedError if the bytes are not a valid message."""
+    """Decode a message from a peer. Raises MalformedError if the bytes are not a valid message."""
     message = _CODEC.decode(data)
     if not isinstance(message, _Message):
         raise MalformedError(f"{type(message).__name__} is not a message type")

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Effects: the actions that a node requests from its host.
+"""Effects: the actions that a node requests from its host, which is the agent or the simulator.
 
-The host executes effects in order. File effects and sends happen at once. The others complete later with an
-event: Persist with Persisted or PersistFailed, Ask with Answered, RunJob with JobDone.
+The host executes effects in order. It writes files and sends messages immediately. Other effects complete
+later with an event: Persist with Persisted or PersistFailed, Ask (a request to an external log) with
+Answered, RunJob with JobDone, RefreshUnit with UnitRefreshed, and Fence with FenceReported.
 """
 
 from dataclasses import dataclass, field
@@ -44,7 +45,10 @@ class Disconnect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunJob:
-    """Enqueue a job for a unit, mode ``replace``; ``verb`` is start, stop, restart or reload."""
+    """Enqueue a systemd job in the mode ``replace``; ``verb`` is start, stop, restart or reload.
+
+    ``job`` is the engine's own number for the job, which the JobDone event repeats.
+    """
 
     job: int
     verb: str
@@ -72,18 +76,18 @@ class RefreshUnit:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteGrant:
-    """Open the gate of a unit (safety rule 2.1)."""
+    """Open the gate of a unit by writing its grant file (docs/safety.md, 2.1)."""
 
     unit: UnitName
     instance: int
     epoch: Epoch
     source: str = ""
-    """If this instance replaces another, the node on which that instance runs until this instance is up."""
+    """The node of the instance that this instance replaces, and which runs until this instance is up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveGrant:
-    """Close the gate of a unit; starts and automatic restarts are skipped from now on."""
+    """Close a unit's gate by removing its grant file. PID 1 then skips starts and automatic restarts."""
 
     unit: UnitName
 
@@ -104,14 +108,17 @@ class RemoveUp:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkStop:
-    """Record, across agent restarts, that the unit's next stop job comes from the cluster."""
+    """Write a stop mark, which records that the unit's next stop job comes from the cluster.
+
+    The mark is a file, so that it survives a restart of the agent.
+    """
 
     unit: UnitName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnmarkStop:
-    """Remove the stop mark, so that the unit's next stop job counts as a stop request again."""
+    """Remove the stop mark, so that the unit's next stop job is treated as a stop request again."""
 
     unit: UnitName
 
@@ -126,12 +133,12 @@ class WriteSavedState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WriteLease:
-    """Allow exclusive units to start on this node."""
+    """Create the lease file, which is a start condition of every exclusive unit on this node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveLease:
-    """Prevent all exclusive units from starting on this node."""
+    """Remove the lease file, so that no exclusive unit can start on this node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,7 +154,8 @@ class Reply:
 class TurnAway:
     """Reject the activation that triggered a unit's start on this node, and give the reason.
 
-    Otherwise a socket would trigger the start again endlessly, and a D-Bus caller would wait in vain.
+    Otherwise a socket would trigger the start again endlessly, and a D-Bus caller would wait until its
+    timeout.
     """
 
     unit: UnitName
@@ -158,7 +166,7 @@ class TurnAway:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShowStatus:
-    """Show a waiting client what it waits for."""
+    """Send a waiting client a line of text that explains the wait."""
 
     client: int
     text: str
@@ -166,7 +174,7 @@ class ShowStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Extend:
-    """Extend the timeout of a waiting hold, because its barrier is making progress."""
+    """Extend the timeout of a waiting hold by ``span``, because its barrier is making progress."""
 
     client: int
     span: Usec
@@ -198,7 +206,7 @@ class WriteIncarnation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fence:
-    """Power off a node with a fence device; FenceReported follows."""
+    """Power off a node with a fence device. A FenceReported event with the same ``order`` follows."""
 
     order: int
     target: NodeName
@@ -211,9 +219,9 @@ class Left:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogClosed:
-    """The log ended with the entry at ``index``, and a new log begins there with this state.
+    """The log has ended with the entry at ``index``: continue with a new log that begins with ``state``.
 
-    The effect is equivalent on all nodes.
+    This is part of ``synodctl log migrate``. All nodes emit an equivalent effect.
     """
 
     successor: str

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Events: the inputs of a node's state machine."""
+"""Events: the inputs of a node's state machine. The host passes each event to ``Node.step()``."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -16,7 +16,7 @@ from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
 _FOR_THE_LOG: Final = Message | LeaseRequest
-"""Messages that only the log handles. A lease request just asks the log whether this node leads."""
+"""Messages that only the log handles. A lease request only makes the log confirm this node as the leader."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +50,7 @@ class PeerLost:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerStatusChanged:
-    """A peer's gossip status changed. The status is the opinion of several nodes, never a proof."""
+    """A peer's gossip status changed. The status is a suspicion of the ``accusers``, never a proof."""
 
     peer: NodeName
     status: Status
@@ -88,7 +88,7 @@ class OwnLinkChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Persisted:
-    """A Persist effect is durable."""
+    """The Persist effect with the number ``seq`` is durable."""
 
     seq: int
 
@@ -127,7 +127,7 @@ class UnitRefreshed:
 class JobDone:
     """A job that this node requested has ended. ``unit`` is the unit's state afterwards.
 
-    ``result`` is a systemd job result, or one of:
+    ``result`` is a systemd job result, or has one of these values:
 
     - ``error``: no job was created, and ``text`` has the reason.
     - ``missed``: the job existed, but its end was not observed.
@@ -160,7 +160,7 @@ class JobDropped:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecsLoaded:
-    """The effective annotations of this node's units, after start and after every daemon-reload."""
+    """The annotations and states of this node's units, sent at startup and after every daemon-reload."""
 
     specs: tuple[UnitSpec, ...]
     units: tuple[LocalUnit, ...]
@@ -175,7 +175,7 @@ class Forged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DevicesLoaded:
-    """The nodes that this node can fence, sent at startup and after every change."""
+    """The nodes for which this node has a fence device, sent at startup and after every change."""
 
     targets: tuple[NodeName, ...]
 
@@ -191,7 +191,7 @@ class FenceReported:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BootOver:
-    """The boot transaction is over: default.target has no job any more."""
+    """The boot has ended: default.target has no job any more."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Messages between agents: readiness, barriers, remote jobs, leases and fencing (safety section 5).
+"""Messages between agents: readiness, barriers, remote jobs, leases and fencing.
 
 These messages do not change the replicated state. Readiness bypasses the log, so that a dependent can start
-without waiting for a commit; the provider's state is reported to the log afterwards.
+without waiting for a commit; the provider's state is reported to the log afterwards. The rules are in
+docs/safety.md, sections 3 and 5.
+
+A field ``boot`` holds an incarnation of a node. The fields ``barrier``, ``order`` and ``nonce`` hold a
+number that the sender of a request chooses, and that the reply repeats.
 """
 
 from dataclasses import dataclass
@@ -12,7 +16,7 @@ from synod.base.ids import Epoch, NodeName, UnitName
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Export:
-    """One unit that is up and may be depended upon; epoch 0 for a unit without grants."""
+    """A unit that is up on the sender, so that its dependents may start. A per-node unit has the epoch 0."""
 
     unit: UnitName
     epoch: Epoch
@@ -20,22 +24,22 @@ class Export:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Announce:
-    """All exports of the sender. It is the first message on a new route and replaces the known exports."""
+    """All exports of the sender. This is the first message on a new route, and replaces earlier exports."""
 
     boot: str
     agent: int
     """The number of the sender's agent, which increases with every agent restart within one boot."""
     exports: tuple[Export, ...]
     sequence: int = 0
-    """The sequence number of the last change included, because a relayed message may arrive late.
+    """The sequence number of the last change that is included, because a relayed message may arrive late.
 
-    It is 1 before the first change, and 0 if the sender is an older version.
+    It is 1 before the first change, and 0 if the sender runs an older version.
     """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ready:
-    """One export changed."""
+    """One export of the sender has changed: the unit is now up, or is no longer up."""
 
     boot: str
     agent: int
@@ -92,7 +96,7 @@ class PrefetchHint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseRequest:
-    """Ask the leader to confirm that it leads; the lease counts from the moment this was sent."""
+    """Request a renewal of the sender's lease. Its age is counted from the sending of this message."""
 
     nonce: int
     can_wait: bool = False
@@ -101,7 +105,7 @@ class LeaseRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseReply:
-    """A majority has confirmed the sender as leader since the request arrived."""
+    """The lease is renewed: a majority has confirmed the sender as leader since the request arrived."""
 
     nonce: int
     again_usec: int = 0
@@ -110,7 +114,11 @@ class LeaseReply:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reachability:
-    """Whether the sender is connected to a node. The leader ignores a timeout that a peer contradicts."""
+    """Whether the sender is connected to ``node``.
+
+    The leader does not declare a node lost after a heartbeat timeout while a peer is still connected to that
+    node.
+    """
 
     node: NodeName
     is_heard: bool
@@ -118,7 +126,7 @@ class Reachability:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FenceOrder:
-    """Fence a node: the receiver has a device for it."""
+    """Request that the receiver fence the incarnation ``boot`` of ``target`` with its fence device."""
 
     order: int
     target: NodeName

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Requests from local clients to the agent: the waiters of the template units, and synodctl."""
+"""Requests from local clients: the processes of the gate, await and hold units, and synodctl."""
 
 from dataclasses import dataclass
 
@@ -40,7 +40,7 @@ class HoldRequest:
     has_failed: bool = False
     """Whether the unit is already down and Restart= is starting it again."""
     since: Usec | None = None
-    """When the hold began to stop, or a later time; None when that is not known."""
+    """The time at which the hold began to stop, or a later time; None if unknown."""
 
     @property
     def is_restart(self) -> bool:
@@ -62,12 +62,12 @@ class LeaveForShutdown:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unmanage:
-    """synod.service stops while units keep running."""
+    """synod.service is stopping. The units keep running, unless the machine is shutting down."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InitRequest:
-    """``synodctl init``."""
+    """``synodctl init``: create a cluster with this node as its first member."""
 
     cluster: str
     cluster_id: str
@@ -78,7 +78,7 @@ class InitRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeepToken:
-    """``synodctl token``."""
+    """``synodctl token``: record a join token in the log, with the hash of its secret."""
 
     token: str
     secret_hash: bytes
@@ -148,8 +148,8 @@ class Adopt:
 class Leave:
     """``synodctl leave``: stop this node's exclusive units and leave the cluster.
 
-    With ``is_forced`` the cluster is not consulted. This is for a node that the others have removed, or
-    whose cluster no longer exists.
+    With ``is_forced`` and without a quorum, the node leaves without notifying the cluster. This is for a
+    node that the other nodes have removed, or whose cluster no longer exists.
     """
 
     is_forced: bool = False
@@ -204,7 +204,10 @@ class PropertyRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveLog:
-    """``synodctl log migrate``: continue with the log backend ``successor``. Every node is ready for it."""
+    """``synodctl log migrate``: continue with the log backend ``successor``.
+
+    The caller has checked that every node is ready for the change.
+    """
 
     successor: str
 
