@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Conflicts= across nodes: a start waits until every conflicting unit is known to be down.
 
-An exclusive unit may be running while it has a grant. An instance of a per-node unit has no grant and makes
-a claim instead: its gate opens only after the log records it as activating, and closes before its end is
-reported.
+An exclusive unit may be running as long as it has a grant. An instance of a per-node unit has no grant, so
+it makes a *claim* instead: its node reports the instance to the log as activating. The instance's gate opens
+only after that report is committed, and closes before the node reports the instance as down. So the log
+always shows whether the instance may be running.
 """
 
 from synod.base.ids import UnitName
@@ -20,13 +21,20 @@ def is_contested(view: NodeView, unit: UnitName) -> bool:
 
 
 def has_claim(view: NodeView, unit: UnitName) -> bool:
-    """Whether the log records the local instance as not down, and no report of its end is pending."""
+    """Whether the local instance has a claim.
+
+    It has a claim if the log records it as not down, and this node has no pending report of its end.
+    """
     reported = view.row(unit).observed.get(view.me, "inactive")
     return reported not in DOWN_STATES and unit not in view.releasing_claims
 
 
 def is_tied(view: NodeView, unit: UnitName) -> bool:
-    """Whether a local start is blocked by the claim of a conflicting unit, and none of them is wanted."""
+    """Whether the claim of a conflicting unit blocks a local start, and the log favors neither unit.
+
+    This happens when instances of conflicting per-node units are started at the same time without a start
+    request in the log. The caller breaks the tie by proposing such a request.
+    """
     if not is_contested(view, unit) or not view.observed(unit).is_called or view.jobs.is_being_stopped(unit):
         return False
     conflicts = [view.row(name) for name in view.state.edges.conflicts[unit]]
@@ -42,9 +50,11 @@ def _may_still_run(row: Row) -> bool:
 def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> UnitName | None:
     """Return a conflicting unit that blocks the start of ``unit`` because it may be running, or None.
 
-    If both units are wanted, as after a change of annotations, and the conflicting unit is not up, the later
-    request wins. A per-node unit can start without a request in the log, so a conflicting unit that is
-    merely wanted blocks it too.
+    Both units can have the desired state started, for example after their annotations were changed. The unit
+    with the later request then wins, unless the other unit is already up.
+
+    A per-node unit can start without a request in the log. So it is also blocked by a conflicting unit that
+    should run but has no grant yet.
     """
     row = view.row(unit)
     for name in view.state.edges.conflicts.get(unit, ()):
@@ -64,7 +74,10 @@ def conflicting_unit(view: NodeView, readiness: Readiness, unit: UnitName) -> Un
 
 
 def why_not_down(view: NodeView, conflicting: UnitName) -> str:
-    """Return a clause on why a conflicting unit may still run, with a hint if its node is lost."""
+    """Return a clause that follows the name of a conflicting unit and explains why it may still run.
+
+    If the unit was last reported on a lost or fenced node, the clause suggests ``synodctl confirm-off``.
+    """
     nodes, row = view.state.nodes, view.row(conflicting)
     lost = [
         name

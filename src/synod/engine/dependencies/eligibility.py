@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Eligibility: the nodes on which a unit may run, given the replicated state and the other units' grants."""
+"""Determines on which nodes a unit may run, given the replicated state and the grants of other units.
+
+The planner decides where units are placed. This module applies the planner's rules to a single unit without
+changing anything, so that any node can explain why the unit has no grant or cannot move.
+"""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -24,7 +28,10 @@ class Eligibility:
         self._cached_refusals: dict[UnitName, dict[NodeName, str]] = {}
 
     def refusals(self, unit: UnitName) -> dict[NodeName, str]:
-        """Return for each node why it may not run another instance; the text is empty if it may or will."""
+        """Return, for each node, the reason why it may not run another instance of the unit.
+
+        The reason is empty if the node may run an instance, or will run it.
+        """
         state, spec = self._view.state, self._view.spec(unit)
         if spec is not None and spec.needs_room:
             return self._cluster_refusals(unit)
@@ -46,7 +53,10 @@ class Eligibility:
         return self._cached_refusals[unit]
 
     def obstacle(self, unit: UnitName, node: NodeName) -> str:
-        """Return why the unit cannot move to the node, or "". A move ends any wait for a shut-down node."""
+        """Return the reason why the unit cannot move to the node, or "" if it can.
+
+        A wait for a node that was shut down (OnNodeShutdown=wait) is ignored, because a move ends that wait.
+        """
         placed = self._placed(list(self._view.state.rows.items()))
         row = replace(self._view.row(unit), awaited=None)
         return Placer(self._view.state, placed).refusals(row).get(node, "")

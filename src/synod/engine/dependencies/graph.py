@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Queries on the adopted dependency graph: which units stop with a unit, and in which order.
+"""Queries on the dependency graph of the adopted annotations: which units stop together, and in which order.
 
-- Stop propagation: units that need a unit, or are PartOf= it, stop with it. They stop first, except for
-  a part that the stopping unit itself depends on.
-- Stop order (After= alone): a stop waits for the units ordered after it, if those are stopping too. The log
-  shows this only for a unit whose desired state is stopped. For a restart, a move, a shutdown, a stop
-  propagated from a third unit or the stop of a single instance, only the node of the later unit knows, so
-  the barrier asks that node. The later unit might as well keep running, so a node that cannot answer does
-  not delay the stop.
-- Start order: a start waits for the stop of any unit that is ordered before or after it. This is decided
-  from the log alone.
+The graph imposes three kinds of rules:
+
+- Stop propagation. Units that need a unit, or are PartOf= it, stop when that unit stops. They stop before
+  it. The exception is a PartOf= unit on which the stopping unit itself depends: it stops afterwards.
+- Stop order, for After= without a requirement. If both units stop, the unit that starts later stops first.
+  The log shows that the later unit is stopping only if its desired state is stopped. Only its own node knows
+  of a restart, a move, a shutdown, a stop propagated from a third unit, or the stop of a single instance. So
+  the stop barrier queries that node. The later unit is allowed to keep running, so a node that cannot reply
+  does not delay the stop.
+- Start order. A start waits for the stop of any unit that is ordered before or after the starting unit. This
+  is decided from the log alone.
 """
 
 from typing import Final
@@ -25,11 +27,17 @@ from synod.model.state import ALARMS_MAX
 from synod.model.unit_state import DOWN_JOBS
 
 SHUTDOWN_JOB_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a shutdown waits for a unit without a stop job: the job may be unobserved, or never come."""
+"""How long a barrier waits, during a shutdown, for a unit that has no stop job.
+
+The agent may not have observed the job yet, but it is also possible that the unit never gets a job.
+"""
 
 
 def propagated_stops(view: NodeView, unit: UnitName) -> dict[UnitName, int]:
-    """Return the units that stop with this unit and need not stop after it. The result is read-only."""
+    """Return the units that stop when this unit stops, except those that deferred_stops() lists.
+
+    The caller must not modify the result, which may be part of the replicated state.
+    """
     edges = view.state.edges
     needing, stopped_with = edges.needed_by.get(unit, {}), edges.stopped_with.get(unit)
     if not stopped_with:
@@ -61,10 +69,10 @@ def all_dependencies(view: NodeView, unit: UnitName) -> dict[UnitName, None]:
 
 
 def may_run_instance(row: Row, node: NodeRow) -> bool:
-    """Whether a barrier must ask this node about its instance of a per-node unit.
+    """Whether a barrier must query this node, because it may run an instance of a per-node unit.
 
-    A lost node may have started the instance without reporting it, unless the annotation bars the unit from
-    that node. In that case only an instance that the log knows of counts.
+    A lost node may have started an instance without reporting it. That is impossible if the annotation bars
+    the unit from the node, so such a node is queried only if the log records an instance there.
     """
     if node.state is not NodeState.LOST or row.spec is None or not barred(row.spec, node):
         return node.state not in (NodeState.LEFT, NodeState.FENCED)
@@ -74,7 +82,8 @@ def may_run_instance(row: Row, node: NodeRow) -> bool:
 def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provider: UnitName) -> bool:
     """Whether other instances of the provider, or another RequiresAny= unit, still serve the unit."""
     spec = view.spec(unit)
-    # A mere part of the provider would restart at once, so an unconfirmed instance is enough.
+    # A unit that is only PartOf= the provider would restart immediately after a stop. So an unconfirmed
+    # instance is enough to keep it running.
     is_needed = spec is None or provider in spec.needed or provider in spec.requires_any
     if readiness.serves(provider, spec, is_sure=is_needed):
         return True
@@ -87,7 +96,10 @@ def has_alternative(view: NodeView, readiness: Readiness, unit: UnitName, provid
 
 
 def ordered_after(view: NodeView, unit: UnitName) -> list[UnitName]:
-    """List the units ordered after this unit, except those that stop with it or whose stop waits for it."""
+    """List the units that are only ordered after this unit.
+
+    Units that stop with this unit are left out, and so are units whose own stop waits for this unit.
+    """
     later = view.state.edges.before.get(unit)
     if not later:
         return []
@@ -107,7 +119,7 @@ def _waits_for(view: NodeView, unit: UnitName, other: UnitName) -> bool:
 
 
 def reachable_hosts(view: NodeView, readiness: Readiness, units: list[UnitName]) -> list[NodeName]:
-    """List the nodes that may run any of these units and can answer a barrier."""
+    """List the nodes that may run any of these units and can reply to a barrier."""
     nodes = dict[NodeName, None]()
     for row in map(view.row, units):
         nodes |= dict.fromkeys(row.hosts())
@@ -120,8 +132,8 @@ def reachable_hosts(view: NodeView, readiness: Readiness, units: list[UnitName])
 def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
     """Return a unit ordered before or after this unit whose requested stop is still in progress, or None.
 
-    A stop job runs before a start job, whichever unit is ordered first (systemd.unit(5), After=). A stop
-    does not count if its node is not online or if it may be stuck.
+    A stop job runs before a start job, whichever unit is ordered first (systemd.unit(5), After=). A stop is
+    ignored if its node is not online, or if the stop may be stuck.
     """
     edges, nodes = view.state.edges, view.state.nodes
     for row in map(view.row, (*edges.after.get(unit, ()), *edges.before.get(unit, ()))):
@@ -135,9 +147,10 @@ def pending_stop(view: NodeView, unit: UnitName) -> UnitName | None:
 
 
 def _may_be_stuck(view: NodeView, row: Row) -> bool:
-    """Whether an alarm was raised for the unit since its last request, or may have left the alarm list.
+    """Whether an alarm was raised for the unit since its last request, so that its stop may be stuck.
 
-    On a single node its stop job would have ended by now.
+    On a single node its stop job would have ended by now. The state keeps only ALARMS_MAX alarms, so the
+    result is also true if such an alarm may have been discarded.
     """
     alarms = [alarm for index, alarm in view.state.alarms if index > row.revision]
     return len(alarms) >= ALARMS_MAX or any(alarm.unit == row.unit for alarm in alarms)

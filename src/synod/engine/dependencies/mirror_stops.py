@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tracks this agent's stops of mirror and bound targets, to attribute the jobs that they cause or cancel.
+"""Records when this agent stops mirror and bound targets, so that the side effects can be recognized.
 
-PID 1 propagates such a stop to every unit that needs the target, and cancels the starts that wait for it. It
-does not report why a job appeared or ended, so only the timing distinguishes these effects from an
-administrator's command (safety rule 6.2).
+These targets represent a provider on this node (see mirrors.py). When a target stops, PID 1 stops every unit
+that needs the target, and cancels the start jobs that wait for it. PID 1 does not report why a job appeared
+or ended. So only the timing distinguishes these side effects from an administrator's command, and only the
+command may change the desired state (docs/safety.md, 6.4).
 """
 
 from collections.abc import Container, Iterable
@@ -27,19 +28,22 @@ class MirrorStops:
         self._stopping: list[UnitName] = []
         """The provider and the target of each unfinished stop job; a name may occur several times."""
         self._begun: dict[UnitName, Usec] = {}
-        """The start time of a provider's last stop, and of a target's first stop since it was up."""
+        """For each provider, when the last stop of either of its targets began.
+
+        For each target, when its first stop began since it was last up.
+        """
         self._ended: dict[UnitName, Usec] = {}
         """When the last stop job ended, by provider and by target."""
         self._gated: Container[UnitName] = ()
         self._unobserved: Final[dict[UnitName, UnitName]] = {}
-        """Units that are stopped in case they have started unobserved, each with its provider."""
+        """Units that are stopped in case their start was not observed yet, each with its provider."""
 
     def share_gated(self, units: Container[UnitName]) -> None:
         """Keep a reference to the units whose gate waits for a reply."""
         self._gated = units
 
     def note_unobserved(self, unit: UnitName, provider: UnitName) -> None:
-        """Record that a unit is stopped with a provider in case it has started unobserved."""
+        """Record that a unit is stopped with a provider, in case it has started and was not observed yet."""
         self._unobserved[unit] = provider
 
     def stop(self, provider: UnitName, target: UnitName, on_done: OnDone) -> int:
@@ -72,10 +76,10 @@ class MirrorStops:
         return view.observed(unit).is_still and not view.may_be_starting(unit) and unit not in view.past_gate
 
     def would_cancel(self, provider: UnitName, units: Iterable[UnitName]) -> bool:
-        """Whether stopping the provider's targets would cancel one of these units' starts at its gate.
+        """Whether stopping the provider's targets would cancel a start of these units at its gate.
 
-        A start that has passed its gate does not count: if it were left alone, it would be skipped and
-        reported as successful.
+        A start that has already passed its gate is ignored. If it were not canceled, PID 1 would skip the
+        unit and report the start as successful.
         """
         view = self._view
         waiting = (name for name in units if name in self._gated and self.is_surely_down(name))
@@ -83,9 +87,10 @@ class MirrorStops:
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 
     def take_stop_cause(self, unit: UnitName) -> UnitName | None:
-        """Return the provider whose stop hit a run of the unit that was observed only later, or None.
+        """Return the provider that was recorded by note_unobserved(), if the unit turns out to be running.
 
-        The provider is returned once, and only while this agent's stop of the unit is in progress.
+        The provider is returned once, and only while this agent's stop of the unit is in progress. Otherwise
+        the result is None.
         """
         if unit not in self._unobserved:
             return None
@@ -96,7 +101,10 @@ class MirrorStops:
         return provider if is_stopping else None
 
     def expects_updates(self, providers: Iterable[UnitName], since: Usec) -> bool:
-        """Whether PID 1 may still report effects of a recent target stop that lasted until ``since``."""
+        """Whether PID 1 may still report side effects of stopping a target of these providers.
+
+        This applies to a stop that began within CANCEL_DELAY_USEC and had not ended before ``since``.
+        """
         cutoff = self._view.now - CANCEL_DELAY_USEC
         recent = (name for name in providers if self._begun.get(name, cutoff) > cutoff)
         return any(name in self._stopping or self._ended[name] >= since for name in recent)

@@ -1,13 +1,21 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Mirrors: local targets that represent providers, wherever those run (safety section 5).
+"""Maintains the local targets that represent providers, wherever those run (docs/safety.md, 5.1).
 
-``synod-mirror@`` stops when the provider is stopped, or when no running local unit needs it. After a crash
-of the provider it stays up for a Requires= dependent, which keeps running as on a single node.
-``synod-bound@`` stops whenever the provider is not up. Either target may stay up for a start that waits at
-its gate, because stopping the target would cancel that start.
+PID 1 can order a job only against local units, so a dependent's drop-in names a target instead of the
+provider. There are two targets, because a provider's crash stops only its BindsTo= dependents:
 
-Requires= of an exclusive unit uses neither target: the gate waits for the provider, and the barrier stops
-the unit. In this module, the users of a provider are the local units that name it.
+- The mirror, ``synod-mirror@``, stops when the provider is stopped, or when no running local unit needs it.
+  After a crash of the provider it stays up for a Requires= dependent, which keeps running as it would on a
+  single node.
+- The bound target, ``synod-bound@``, stops whenever the provider is not up.
+
+Either target may stay up for a start that waits at its gate, because stopping the target would cancel that
+start. Requires= of an exclusive unit uses neither target: the gate waits for the provider, and the stop
+barrier stops the unit.
+
+Starting a target pulls in an await, which waits until the provider is up. While the provider is up, its *up
+file* in /run/synod makes PID 1 skip the await. In this module, the *users* of a provider are the local units
+whose annotations name it.
 """
 
 from collections.abc import Container, Mapping
@@ -27,7 +35,7 @@ from synod.model.saved_state import SavedBoundTarget
 from synod.model.unit_state import bound_of, mirror_of
 
 LINGER_USEC: Final = Usec(10 * USEC_PER_SEC)
-"""How long a mirror stays up after the last local unit stops needing it (safety rule 5.7)."""
+"""How long a mirror stays up after the last local unit stops needing it (docs/safety.md, 5.7)."""
 
 
 class Mirrors:
@@ -47,7 +55,7 @@ class Mirrors:
         """The number of unfinished jobs for the targets of each provider."""
         self._idle_since: dict[UnitName, Usec] = {}
         self._stopped_users: dict[UnitName, dict[UnitName, None]] = {}
-        """Providers that are down with their bound target, each with the users observed down since."""
+        """For each provider that is down with its bound target, the users observed down since then."""
         self.awaited: Mapping[UnitName, int] = {}
         """The number of waiting awaits for each provider."""
 
@@ -95,8 +103,8 @@ class Mirrors:
     def _suppresses_await(self, provider: UnitName, users: list[UnitName]) -> bool:
         """Whether the mirror of a provider that is down must stop, so that the next start runs an await.
 
-        PID 1 drops the start job of a target that is up, and the await with it. But a Requires= dependent
-        survives the crash of its provider only if the mirror does.
+        PID 1 drops the start job of a target that is already up, and drops the await with it. But the mirror
+        must stay up for a running Requires= dependent, which would otherwise stop because of the crash.
         """
         if provider in self.awaited or self._has_barrier(provider) or self._view.row(provider).is_done:
             return False
@@ -111,10 +119,11 @@ class Mirrors:
         return [spec.unit for spec in per_node if provider in spec.requires]
 
     def _has_missed_a_stop(self, provider: UnitName) -> bool:
-        """Save which run of the provider the bound target represents; return whether a later run is up.
+        """Whether the provider stopped and started again while its bound target stayed up.
 
-        If the provider stopped and returned while this node could not observe it, the bound units are
-        stopped belatedly.
+        That happens if this node could not observe the stop, and the caller then stops the bound units. To
+        detect it, this method saves the epoch that the target represents, and compares it with the current
+        epoch (docs/safety.md, 5.2).
         """
         bound = self._view.observed(bound_of(provider))
         known = self._saved.bound_target(provider).provider_epoch
@@ -162,10 +171,12 @@ class Mirrors:
     def _unbind(self, provider: UnitName, users: list[UnitName], *, is_behind: bool) -> None:
         """Stop the bound units and the bound target of a provider that is down.
 
-        Stopping the target would cancel a start that waits at its gate. So if no bound unit may be running,
-        the target stays up in three cases: such a start is waiting; the provider is already back; or the
-        mirror must stay up, in which case every start pulls the target in and its gate waits for the
-        provider.
+        Stopping the target would cancel a start that waits at its gate. So if no bound unit can be running,
+        the target stays up in these cases:
+
+        - Such a start is waiting.
+        - The provider is already up again (``is_behind``).
+        - The mirror must stay up. Every start then pulls in the target, and its gate waits for the provider.
         """
         bound = [name for name in users if self._binds(name, provider)]
         if provider in self._stopped_users:  # already handled: users without BindsTo= may be back
@@ -189,7 +200,8 @@ class Mirrors:
                     self._propagate_stop(observed.unit, provider)
         else:
             # Stop each unit explicitly. The target does not propagate its stop to a unit that can run
-            # without the provider, and a restarted agent could not tell from the target who caused the stop.
+            # without the provider, and the target's state would not show a restarted agent what caused the
+            # stop.
             for name in bound:
                 self._propagate_stop(name, provider)
             self._run("stop", provider, bound_of(provider))
@@ -199,7 +211,11 @@ class Mirrors:
         return provider in self._view.specs[unit].binds_to and unit not in self._view.stop_failed
 
     def _propagate_stop(self, unit: UnitName, provider: UnitName) -> None:
-        """Stop a unit until the provider returns. Behind an open gate it may have started unobserved."""
+        """Stop a unit until the provider is up again.
+
+        A per-node BindsTo= unit also gets a stop job if it appears to be down but may have started without
+        the agent observing it, for example because its gate is open.
+        """
         view, mirror_stops, spec = self._view, self._barriers.mirror_stops, self._view.specs[unit]
         if not view.observed(unit).is_gone:
             self._barriers.note_stopped_by(unit, provider)
@@ -209,7 +225,10 @@ class Mirrors:
             view.jobs.stop(unit)
 
     def _repeat_stops(self, provider: UnitName, users: list[UnitName]) -> None:
-        """Stop the users again that kept running after a propagated stop, except those started since."""
+        """Repeat the stop of each user that kept running after a propagated stop.
+
+        A user without BindsTo= that was down in the meantime has been started again, and keeps running.
+        """
         view, stopped = self._view, self._stopped_users.setdefault(provider, {})
         for name in users:
             if self._barriers.stopped_by.get(name) != provider or not self._binds(name, provider):
@@ -245,9 +264,9 @@ class Mirrors:
         return not self._view.observed(unit).is_gone or self._view.grant(unit) is not None
 
     def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a mirror is started for this user.
+        """Whether the agent starts the provider's mirror for this user.
 
-        A mirror that is already up stays for any user, because the user's unit file may be older.
+        A mirror that is already up stays up for any user, because the user's unit file may be older.
         """
         return provider in self._view.specs[unit].awaited or self._binds(unit, provider)
 
@@ -277,9 +296,13 @@ class Mirrors:
         self._busy[provider] = self._busy.get(provider, 0) + 1
 
     def _job_done(self, verb: str, provider: UnitName, unit: UnitName, done: JobDone) -> None:
-        """Enqueue a provider after its last job. It has at most one pair of jobs at a time (race 3)."""
+        """Queue a provider for reconciling when the last job of its targets has ended.
+
+        reconcile() requests no further job for the provider until then, because a start job would cancel a
+        stop job that is still running.
+        """
         if verb == "stop" and unit == bound_of(provider) and done.result != "unknown":
-            # Also if the next start of a dependent has canceled the job.
+            # This also applies if the next start of a dependent has canceled the job.
             self._saved.save(provider, NO_BOUND_TARGET)
         self._busy[provider] -= 1
         if not self._busy[provider]:

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Publishes which local units are up: a unit is exported while its hold is up, until its barrier begins.
+"""Decides which local units this node exports, that is, announces to its peers as up (docs/safety.md, 5.3).
 
-Without a hold, PID 1 would stop the unit without asking the agent. So other nodes see the unit as up only
-after its hold is up.
+A unit is exported while both the unit and its hold are up, until its stop barrier begins. The hold is
+required because PID 1 would stop a unit without a hold without calling the agent, and so without waiting for
+the dependents on other nodes. readiness.py stores the exports and sends them.
 """
 
 from synod.base.ids import UnitName
@@ -51,10 +52,11 @@ class Publisher:
                 self._holds[unit] = view.jobs.run("start", hold_of(unit), self._hold_done)
         if has_hold or not observed.is_up or unit not in view.open_gates:
             self._holds.pop(unit, None)  # a skipped start is not repeated until something changes
-        # After a failed restart the hold waits at a closed gate while the units stopped with it are down.
+        # After a failed restart, the hold waits at a closed gate as long as the units that stopped with this
+        # unit are down.
         has_restart_ended = lacks_hold and not observed.job and self._barriers.is_for_a_restart(unit)
         if has_restart_ended or (observed.is_up and (has_hold or unit in view.stop_failed)):
-            self._barriers.lower(unit)  # also if the unit survived a stop job: its waiters try again
+            self._barriers.lower(unit)  # also after a failed stop, which is then retried
         is_going_down = self._barriers.is_raised(unit) or self._barriers.is_restarted(unit)
         # The barrier withdraws an existing export. A unit that is about to stop is not newly exported.
         is_published = self._readiness.exported(unit) and unit in self._reconciled
@@ -77,7 +79,7 @@ class Publisher:
         return unit in self._reconciled or unit not in self._view.specs
 
     def _is_about_to_stop(self, unit: UnitName) -> bool:
-        """Whether the controller has requested a stop, or will as soon as its start job ends."""
+        """Whether the controller has requested a stop, or will do so as soon as its start job ends."""
         view, grant = self._view, self._view.grant(unit)
         is_unwanted = grant is not None and (grant.is_revoked or view.row(unit).desired is Desired.STOPPED)
         return view.jobs.is_being_stopped(unit) or (is_unwanted and view.jobs.is_being_started(unit))

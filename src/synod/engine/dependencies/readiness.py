@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Readiness: which units are up on which nodes, as reported by their agents (safety section 5).
+"""Readiness: which units are up on which nodes, as reported by their agents (docs/safety.md, 5.2 and 5.3).
 
-A provider counts as up only if the agent on its node exports it, not because the log records it as active.
-Each message carries the sender's incarnation and a sequence number, and older messages are dropped.
+An *export* is a unit that a node has announced to its peers as up. A provider is considered up only if a
+node exports it; an active state in the log is not enough. Agents send their exports directly to each other,
+or through a relay if they have no stream. The first message on a new *route* is an ``Announce`` with all
+exports, and each later change is a ``Ready``. Each message carries the sender's incarnation and a sequence
+number, so that the receiver can drop older messages.
 
-An export is confirmed if it is local, or if its node has announced its exports over a route that is still
-intact. An unconfirmed export may be stale: it keeps dependents running, but does not let them start.
+An export is *confirmed* if it is local, or if its node has announced its exports over a route that is still
+intact. An unconfirmed export may be outdated: it keeps dependents running, but does not let them start.
 """
 
 from collections.abc import Collection
@@ -38,18 +41,22 @@ class Readiness:
         self._view = view
         self._peers: dict[NodeName, _PeerExports] = {}
         self._inherited: Final = dict.fromkeys(up_files)
-        """Units that the previous agent had up files for. They count as up until their hosts announce."""
+        """Units for which the previous agent left up files.
+
+        They are considered up until their nodes have announced their exports to this agent.
+        """
         self._exports = {unit: gates[unit] for unit in up_files if unit in gates}
         self._routes: dict[NodeName, dict[NodeName, None]] = {}
-        """For each node, the peers through which it has announced over an intact route, itself included.
+        """For each node, the peers through which its announcement arrived over a route that is intact.
 
-        The exports of a node without an entry may be stale.
+        A direct route is listed under the node's own name. The exports of a node without an entry are
+        unconfirmed.
         """
         self.sequence = 1
         """Incremented with every change of this node's exports."""
 
     def holders(self, unit: UnitName) -> tuple[NodeName, ...]:
-        """List the nodes on which the unit is up, sorted by name. Unconfirmed exports count."""
+        """List the nodes on which the unit is up, sorted by name. Unconfirmed exports are included."""
         nodes = self._view.state.nodes
         found = [self._view.me] if unit in self._exports else []
         for name, record in self._peers.items():
@@ -65,8 +72,8 @@ class Readiness:
     def job_targets(self, unit: UnitName) -> tuple[NodeName, ...]:
         """List the nodes that receive a remote job for the unit.
 
-        These are its holders, plus the online nodes that have not announced yet and run it according to the
-        log.
+        These are the nodes on which it is up. An online node that has not announced its exports yet is
+        included if the log records the unit as active there.
         """
         view = self._view
         announced = (*self._peers, *([view.me] if view.are_units_read else []))
@@ -80,7 +87,10 @@ class Readiness:
         return tuple(sorted({*self.holders(unit), *presumed}))
 
     def pending_states(self, unit: UnitName) -> set[str | None]:
-        """Return the logged ActiveState of each instance that is neither up nor ended; None if unknown."""
+        """Return the ActiveState that the log records for each instance that is neither up nor has ended.
+
+        The set contains None if the log has no state for such an instance.
+        """
         row, holders = self._view.row(unit), self.holders(unit)
         nodes = [grant.node for grant in row.grants.values()]
         if row.is_per_node:
@@ -112,9 +122,9 @@ class Readiness:
         return bool(self.holders(unit))
 
     def serves(self, provider: UnitName, spec: UnitSpec | None, *, is_sure: bool = False) -> bool:
-        """Whether enough instances of a provider are up, on the right nodes, for the unit with this spec.
+        """Whether enough instances of a provider are up, on the right nodes, for the dependent ``spec``.
 
-        With ``is_sure`` only confirmed exports count, as in is_confirmed().
+        With ``is_sure``, unconfirmed exports are ignored, as in is_confirmed().
         """
         holders = self.holders(provider)
         if is_sure:
@@ -135,9 +145,10 @@ class Readiness:
         )
 
     def colocated_nodes(self, provider: UnitName, spec: UnitSpec | None) -> tuple[NodeName, ...]:
-        """List the nodes of a unit that is colocated with the provider, and needs an instance there.
+        """List the nodes on which the dependent with this spec needs an instance of the provider.
 
-        The result is empty if any instance will do.
+        These are the dependent's own nodes, if it is colocated with a provider that may have several
+        instances. The result is empty if an instance on any node is enough.
         """
         other = self._view.row(provider).spec
         if spec is None or other is None or other.instances == 1 or provider not in spec.colocate_with:
@@ -160,12 +171,13 @@ class Readiness:
     def is_confirmed(self, unit: UnitName) -> bool:
         """Whether an instance is up according to a confirmed export, which every start requires.
 
-        Running units do not stop for lack of confirmation: a stream reset says nothing about the provider.
+        Running units do not stop for lack of confirmation, because the loss of a stream does not show that
+        the provider is down.
         """
         return any(name == self._view.me or name in self._routes for name in self.holders(unit))
 
     def has_route(self, peer: NodeName) -> bool:
-        """Whether a peer has announced over an intact route, so that it can answer a barrier."""
+        """Whether a peer has announced its exports over an intact route, and can reply to a barrier."""
         return peer in self._routes
 
     def agent_of(self, peer: NodeName) -> tuple[str, int] | None:
@@ -176,8 +188,9 @@ class Readiness:
     def single_epoch(self, unit: UnitName) -> Epoch:
         """Return the epoch of a single-instance unit's confirmed export, or EPOCH_NONE.
 
-        Copies of such a unit never overlap, so a later epoch proves that it was down in between (safety rule
-        5.2). The result is also EPOCH_NONE for a unit that starts its new copy before it stops the old copy.
+        Instances of such a unit never overlap, so a later epoch proves that the unit was down in between
+        (docs/safety.md, 5.2). That does not apply with MoveMode=start-first, so the result is then
+        EPOCH_NONE.
         """
         spec, holders = self._view.spec(unit), self.holders(unit)
         is_single = spec is not None and spec.instances == 1 and not spec.starts_first
@@ -252,7 +265,10 @@ class Readiness:
         self._view.outbox.enqueue([*old.exports, *exports])
 
     def receive_ready(self, peer: NodeName, message: Ready) -> bool:
-        """Apply one changed export. Return False if the message is outdated or from an unannounced agent."""
+        """Apply a change of a peer's export.
+
+        Return False, and ignore the message, if it is outdated or if its agent has not sent an ``Announce``.
+        """
         record = self._peers.get(peer)
         if record is None or (record.boot, record.agent) != (message.boot, message.agent):
             return False
@@ -276,6 +292,10 @@ class Readiness:
         self._view.outbox.enqueue([unit])
 
     def exports_of(self, peer: NodeName) -> tuple[UnitName, ...]:
-        """List a peer's exports regardless of its state; before it announces, the inherited up files."""
+        """List a peer's exports, whatever the peer's state in the log.
+
+        If the peer has not announced its exports yet, list the units for which the previous agent left up
+        files.
+        """
         record = self._peers.get(peer)
         return tuple(record.exports if record is not None else self._inherited)

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Periodically reconciles local units that wait for the start or stop of another unit.
 
-Whether that start or stop is still expected may depend on units further away in the graph, whose changes do
-not enqueue the waiting unit. For example, the awaited unit waits for a provider whose own provider was just
-stopped. So waiting units are polled.
+A unit is normally reconciled when it or a direct neighbor in the dependency graph changes. But whether the
+other unit will still start or stop can depend on more distant units. For example, A is ordered after B, B
+waits for its provider C, and C's own provider was just stopped. A should no longer wait, but no change
+queues it. So waiting units are polled.
 """
 
 from typing import Final

@@ -2,8 +2,10 @@
 """Remote jobs: restart or reload a unit on the nodes that run it, on a request from any node.
 
 A remote job changes no desired state, so it bypasses the log. If its reply is lost, the outcome is unknown.
-The node on which a reload began propagates it to all affected units, transitively. The receivers do not
-propagate it further, so cycles in the annotations are harmless.
+
+A reload can propagate to other units. The node on which the reload began sends a job for every affected
+unit, including those that are affected indirectly. The receivers do not propagate the reload further, so
+cycles in the annotations are harmless.
 """
 
 from dataclasses import dataclass, field
@@ -46,7 +48,10 @@ class _PendingJob:
     failures: list[str] = field(default_factory=list)
     batch: _ReloadBatch | None = None
     cut_off: dict[NodeName, tuple[str, int]] = field(default_factory=dict)
-    """Nodes that have been disconnected since the job was sent, each with the only agent that can reply."""
+    """Nodes that were disconnected after the job was sent, each with its incarnation and agent number.
+
+    Only that agent can reply, so the wait ends when another agent replaces it.
+    """
     unanswered: list[NodeName] = field(default_factory=list)
 
 

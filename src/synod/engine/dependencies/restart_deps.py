@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts the dependencies of the units that restart together with a local unit.
+"""Starts the providers that are needed by the dependents of a restarting local unit.
 
-On a single node each of those units gets a restart job, which pulls in the units that it requires and wants.
-In a cluster a barrier stops them and they return without a start request (safety rule 6.4). A unit that had
-survived the failure of another provider would then stay down forever. So the restarting unit's node proposes
-the start requests. It does so once the dependents are down, because a stop runs before a start
-(systemd.unit(5), After=).
+For example, web requires db and cache. cache has failed, web still runs, and db is restarted. On a single
+node web gets a restart job too, which pulls in cache. In a cluster, db's barrier stops web, and web starts
+again without a start request (docs/safety.md, 6.4). Nothing would start cache, so web would stay down
+forever.
 
-A completed oneshot is not run again, because its dependent may be back before the request is committed.
+The node of the restarting unit therefore proposes the missing start requests. It does so once the dependents
+are down, because a stop runs before a start (systemd.unit(5), After=).
+
+A completed oneshot is not run again, because its dependent may be up again before the request is committed.
 """
 
 from dataclasses import dataclass
@@ -60,7 +62,7 @@ class RestartDependencies:
     def note(self, request: HoldRequest) -> None:
         """Record the running units before the barrier of a restart is raised."""
         running, previous = self._running(request.unit), self._running_at_stop.pop(request.unit, {})
-        if not request.has_failed:  # as on one node, Restart= skips units that the crash stopped
+        if not request.has_failed:  # as in systemd, Restart= omits units that the crash stopped
             running |= previous
         self._restarts[request.unit] = _Restart(self._view.state.applied, running, not request.has_failed)
 
@@ -94,7 +96,11 @@ class RestartDependencies:
         return {name: None for name in found if name not in restart.running}
 
     def _is_idle(self, provider: UnitName, user: UnitSpec) -> bool:
-        """Whether a provider needs a start request. The stop of a needed provider also covers its user."""
+        """Whether a provider of ``user`` needs a start request.
+
+        A needed provider whose desired state is stopped gets none, because its stop also applies to
+        ``user``.
+        """
         row = self._view.row(provider)
         if row.spec is None or row.is_done or row.is_left_alone or self._readiness.serves(provider, user):
             return False

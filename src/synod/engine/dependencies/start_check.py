@@ -1,10 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The start check: whether a unit may start now, and if not, what it waits for or why it cannot start.
+"""The start check: whether a unit may start now, and if not, why it waits or cannot start.
 
-may_start() decides whether a gate on this node may open. evaluate() returns the cluster-wide outlook of a
-start with an explanation, which is used for the reply to a gate, for ``synodctl why`` and for the status
-line of a waiter. For a unit that has a grant and is not up, the explanation includes the state of the node
-that holds the grant.
+There are two entry points:
+
+- may_start() decides whether a unit's gate on this node may be open. The controllers call it.
+- evaluate() returns the outlook of a start in the whole cluster, with an explanation for the user. The
+  explanation appears in the reply to a gate, in the status text of a waiting client, and in ``synodctl
+  why``. For a unit that has a grant and is not up, it includes the state of the grant's holder.
+
+A unit is *wanted* if its desired state is started and no recorded failure prevents a start
+(``Row.is_wanted``).
 """
 
 from collections.abc import Container
@@ -29,7 +34,10 @@ from synod.model.unit_state import AUTO_RESTART, MOVING_STATES, bound_of, mirror
 from synod.planner.units.constraints import awaited, stands_in_the_way
 
 FAILURE_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""How long an instance must stay failed to count: the failure may predate the last start request."""
+"""How long an instance must stay failed before a start request fails.
+
+At first, the reported failure may be from before that request.
+"""
 TRANSIENT_STATES: Final = (AUTO_RESTART, *MOVING_STATES)
 
 
@@ -51,7 +59,7 @@ class CheckResult:
     is_cycle: bool = False
     """Whether the units wait for each other."""
     stalled: UnitName = NO_UNIT
-    """The awaited per-node unit, if it is down on all nodes and starts only on a new request."""
+    """The per-node unit that the start waits for, if it is down on all nodes and needs a new request."""
 
     def for_dependent(self, text: str) -> "CheckResult":
         """Return a WAITING result for a dependent of this result's unit, with ``text`` as its prefix."""
@@ -59,7 +67,10 @@ class CheckResult:
 
 
 def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
-    """Return a clause, to follow the node's name, on why a granted unit is delayed there; "" if unknown."""
+    """Return a clause that follows the node's name and explains why a granted unit is delayed there.
+
+    The result is "" if no reason is known.
+    """
     action = "may be started" if row.is_left_alone else "starts"
     return _node_delay(state, node, action) or _last_alarm(state, row, node)
 
@@ -67,7 +78,7 @@ def delay_on(state: ClusterState, row: Row, node: NodeName) -> str:
 def _node_delay(state: ClusterState, node: NodeName, action: str) -> str:
     """Return a clause about a grant holder that is lost, unmanaged or leaving; otherwise "".
 
-    ``action`` describes what happens to the unit elsewhere once a lost node is fenced.
+    ``action`` is the verb phrase in "the unit ... elsewhere once the node is fenced".
     """
     row = state.nodes[node]
     match row.state:
@@ -103,12 +114,15 @@ class StartCheck:
         self.eligibility: Final = Eligibility(view)
         self._unprepared: Container[UnitName] = ()
         self._last_missing: dict[UnitName, UnitName] = {}
-        """The provider that each unit lacked last. It is checked first, since there may be hundreds."""
+        """For each unit, the provider that was missing at the last check.
+
+        That provider is checked first, because a unit may have hundreds of providers.
+        """
         self._failed: dict[UnitName, tuple[int, Usec]] = {}
         """For each failed per-node unit: its revision, and when this node first noticed the failure."""
 
     def share_unprepared(self, units: Container[UnitName]) -> None:
-        """Keep a reference to the restarting units that may not start before their gate has asked."""
+        """Keep a reference to the restarting units that must wait for the commit of their gate's request."""
         self._unprepared = units
 
     # Whether a unit may start on this node now
@@ -116,8 +130,8 @@ class StartCheck:
     def may_start(self, unit: UnitName, *, is_running: bool = False) -> bool:
         """Whether the unit's gate may be open: its providers are up and no ordering or conflict blocks it.
 
-        With ``is_running``, which also covers Restart=, an unconfirmed export of a provider is enough, and
-        conflicts and pending stops are ignored.
+        Pass ``is_running`` for a unit that is already running, whose gate stays open for Restart=. An
+        unconfirmed export of a provider is then enough, and conflicts and pending stops are ignored.
         """
         spec = self._view.spec(unit)
         if spec is None or self._view.is_leaving or self._view.is_shutting_down or unit in self._unprepared:
@@ -165,10 +179,10 @@ class StartCheck:
         return found
 
     def _matters(self, provider: UnitName, unit: UnitName) -> bool:
-        """Whether a change of the provider requires checking the unit, which may have hundreds of providers.
+        """Whether a change of the provider requires another check of the unit.
 
-        It does not if the unit's gate is open under a grant and the provider is confirmed up: the gate stays
-        open and no start waits.
+        The check is unnecessary if the unit's gate is open under a grant and the provider is confirmed to be
+        up: the gate stays open and no start waits. This saves time for a unit with hundreds of providers.
         """
         is_open = bool(self._view.open_gates.get(unit))
         return not is_open or not self._serves(provider, self._view.spec(unit), is_sure=True)
@@ -197,8 +211,8 @@ class StartCheck:
     def _has_job(self, unit: UnitName) -> bool:
         """Whether the unit would have a job on a single node, which delays the units ordered after it.
 
-        A per-node unit may have no desired state in the log, because systemctl starts an instance without
-        one.
+        A per-node unit may be starting without a desired state in the log, because systemctl starts a single
+        instance without setting the desired state.
         """
         row = self._view.row(unit)
         states = self._readiness.pending_states(unit)
@@ -218,7 +232,7 @@ class StartCheck:
     def _awaits_stop_cause(self, unit: UnitName) -> bool:
         """Whether a unit must wait for the unit whose stop was just propagated to it.
 
-        Either that unit is about to return, or the log may be about to record that it stays down.
+        Either that unit is about to start again, or the log may be about to record that it stays down.
         """
         cause, edges = self._barriers.stopped_by.get(unit), self._view.state.edges
         if cause is not None and any(map(self._is_stop_unlogged, self._view.row(unit).stopped_with)):
@@ -295,7 +309,7 @@ class StartCheck:
         return bool(spec.requires_any) and all(map(is_unavailable, spec.requires_any))
 
     def _lacks_local_provider(self, unit: UnitName, spec: UnitSpec) -> bool:
-        """Whether a unit that will not be moved lacks a provider, and no further instance will come up."""
+        """Whether a unit that will not be moved lacks a provider that will get no further instance."""
         row = self._view.row(unit)
         is_placed = bool(spec.colocate_with and row.grants)
         if not row.is_left_alone and not (is_placed and all(self.eligibility.refusals(unit).values())):
@@ -323,8 +337,8 @@ class StartCheck:
     ) -> CheckResult:
         """Return the outlook of a wanted unit's start.
 
-        ``path`` lists the dependents that are being evaluated, to detect cycles. A stop request with the log
-        index ``overruled`` is ignored.
+        ``path`` lists the dependents that are being evaluated, to detect cycles. ``overruled`` is the log
+        index of a stop request to ignore, because the start of a single instance was requested after it.
         """
         holders = self._readiness.holders(unit)
         if holders:
@@ -415,7 +429,7 @@ class StartCheck:
         return None
 
     def _evaluate_provider(self, unit: UnitName, path: tuple[UnitName, ...]) -> CheckResult:
-        """Evaluate a provider whose completed run does not satisfy the dependent.
+        """Evaluate a provider for a dependent that needs it to be active, and not merely completed.
 
         If the provider has completed and will not run again, the result is UNSATISFIABLE.
         """
@@ -512,7 +526,11 @@ class StartCheck:
         )
 
     def stops_with_provider(self, unit: UnitName, *, is_running: bool = False, since: Usec = NEVER) -> bool:
-        """Whether a provider's stop stops the unit, or may have canceled a start since ``since``."""
+        """Whether the stop of a provider is stopping the unit, or may have canceled its start.
+
+        ``since`` is a time at which that start job existed. ``is_running`` means that the caller examines a
+        stop of the running unit, not a canceled start.
+        """
         spec = self._view.spec(unit)
         if spec is None:
             return False
@@ -521,7 +539,8 @@ class StartCheck:
         needed = spec.needed
         if not self._barriers.providers.isdisjoint(needed):
             return True
-        # A canceled start may be reported after the provider has returned. A stop reaches the agent at once.
+        # PID 1 may report a canceled start after the provider is up again. In contrast, the stop of a
+        # running unit reaches the agent immediately.
         late = [name for name in needed if not (is_running and self._readiness.is_confirmed(name))]
         if self._barriers.mirror_stops.expects_updates(late, since):
             return True

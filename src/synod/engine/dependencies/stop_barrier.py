@@ -1,15 +1,22 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Stop barriers: a provider stops only after its dependents on all nodes (safety rules 5.3 to 5.5).
+"""Stop barriers: a provider stops only after its dependents on all nodes (docs/safety.md, 5.3 to 5.5).
 
-The provider's node raises the barrier when the stop job of the hold sends its request, and replies when
-every node involved has answered. Each of those nodes serves the barrier: it stops the provider's targets and
-every dependent in the adopted specs, and answers when no dependent runs. Each dependent gets its own stop
-job, because PID 1 no longer knows the dependencies of a masked or re-annotated unit. An unreachable node is
-waited for until the log records that its dependents are gone; silence is never enough.
+1. PID 1 stops the provider's hold before the provider. The hold calls the agent and waits.
+2. The agent *raises* the barrier: it withdraws the provider's export, and sends ``Barrier`` to every node
+   that may run a dependent, including its own node.
+3. Each of those nodes *serves* the barrier: it stops the provider's targets and the dependents, and replies
+   with ``BarrierDone`` when no dependent runs.
+4. When all nodes have replied, the barrier is *answered*: the agent replies to the hold, and PID 1 stops the
+   provider.
+5. The barrier is *lowered* when the provider is down, or up again.
 
-A unit that is PartOf= the provider stops in the same way, unless the provider is ordered after it. In that
-case it stops later: its stop follows from the log (model.transaction), and only a restart is propagated
-here.
+The dependents are taken from the adopted annotations. Each gets its own stop job, because PID 1 no longer
+knows the dependencies of a unit that was masked or whose annotation has changed. The barrier waits for an
+unreachable node until the log records that no dependent runs there; a missing reply proves nothing.
+
+A unit that is PartOf= the provider stops in the same way, unless the provider is ordered after it. Such a
+unit stops after the provider: the log propagates a stop to it (model/transaction.py), and this module
+propagates only a restart.
 """
 
 from collections.abc import Mapping
@@ -92,7 +99,10 @@ class StopBarriers:
         self._served: dict[tuple[NodeName, UnitName], _ServedBarrier] = {}
         self._stopped_by: Final[dict[UnitName, UnitName]] = {}
         self.stopped_by: Final[Mapping[UnitName, UnitName]] = self._stopped_by
-        """Units stopped by propagation, each with the provider that it returns with (safety rule 6.4)."""
+        """Units that a propagated stop has stopped, each with the provider that caused the stop.
+
+        Such a unit starts again when its provider does (docs/safety.md, 6.4).
+        """
         self.mirror_stops: Final = MirrorStops(view)
         self._restarts: dict[int, tuple[UnitName, UnitName]] = {}
         """Propagated restarts by job number: the restarted unit, and the unit whose restart caused it."""
@@ -140,8 +150,8 @@ class StopBarriers:
     def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:
         """Raise the barrier of a local unit, and withdraw its export. ``client`` receives the reply.
 
-        The observed state of the hold is at least as recent as the request (requests.HoldRequest). So if the
-        hold is observed up from now on, it has been started again.
+        The observed state of the hold is at least as recent as the hold's request (see ``HoldRequest``). So
+        if the hold is observed to be up from now on, it has been started again.
         """
         known = self._raised.get(unit)
         if known is not None:
@@ -157,11 +167,11 @@ class StopBarriers:
         self._send_requests(self._raised[unit])
 
     def is_clear(self, unit: UnitName) -> bool:
-        """Whether a unit may get a stop job now. Raises its barrier if no hold will do so.
+        """Whether a unit may get a stop job now. If no hold would raise its barrier, raise the barrier here.
 
         The job is allowed if the hold is up or the dependents are already down. A unit has no hold if its
-        gate closed before its start finished. A unit that has lost its annotation no longer waits for its
-        hold.
+        gate closed before its start finished. The stop of a unit that has lost its annotation no longer
+        waits for its hold.
         """
         is_forgotten = self._view.are_units_read and unit not in self._view.specs
         if self._view.observed(hold_of(unit)).is_up and not is_forgotten:
@@ -186,15 +196,15 @@ class StopBarriers:
     def _missing(self, raised: _RaisedBarrier) -> list[NodeName]:
         missing = [node for node in self._nodes_to_ask(raised) if node not in raised.done]
         if self._view.must_stop_for_lease(raised.unit):
-            # The lease is expiring, so unreachable nodes cannot be waited for (safety rule 3.2).
+            # The lease is expiring, so there is no time to wait for unreachable nodes (docs/safety.md, 3.2).
             return list(filter(self._view.is_reachable, missing))
         return missing
 
     def _nodes_to_ask(self, raised: _RaisedBarrier) -> list[NodeName]:
         """List the nodes that may run a dependent of the unit, or a unit ordered after it.
 
-        This node's copy of the log may be behind, so a node that only has a dependent's annotation may be
-        included.
+        This node's copy of the log may be behind. So the list may include a node that has a dependent's
+        annotation but no known grant for it.
         """
         state, nodes = self._view.state, dict[NodeName, None]()
         restarted = deferred_stops(self._view, raised.unit) if raised.is_restart else ()
@@ -211,17 +221,18 @@ class StopBarriers:
                 )
         if not self._view.must_stop_for_lease(
             raised.unit
-        ):  # the rest of the lease is not spent on ordering alone
+        ):  # an expiring lease leaves no time for mere ordering
             nodes |= dict.fromkeys(reachable_hosts(self._view, self._readiness, raised.ordered_after))
         nodes |= {self._view.me: None}
         return [node for node in nodes if node in state.nodes]
 
     def _may_be_ahead(self, raised: _RaisedBarrier, node: NodeName) -> bool:
-        """Whether a node may hold a grant that this node has not applied yet.
+        """Whether a node may hold a grant from a log entry that this node has not applied yet.
 
-        A connected node is asked, since it answers at once. An online node that is not connected is waited
-        for during the maximum election timeout, which is how long this node needs to notice that it has lost
-        the quorum, and after that for as long as it has no quorum.
+        A connected node is queried, because it replies immediately. For an online node that is not
+        connected, the barrier waits for the maximum election timeout, which is the time that this node needs
+        to detect the loss of the quorum. After that, the barrier waits only as long as this node has no
+        quorum.
         """
         if self._view.now < raised.begun + self._log_core.timing.election_max:
             return node in self._view.connected or self._is_online(node)
@@ -231,7 +242,11 @@ class StopBarriers:
         return self._view.state.nodes[node].state is NodeState.ONLINE
 
     def _dependents(self, unit: UnitName) -> list[UnitName]:
-        """List the units that must stop first: propagated stops, and later units that also stop."""
+        """List the units that must stop before this unit.
+
+        These are the units to which its stop propagates, and the units ordered after it that are stopping
+        too.
+        """
         propagated = propagated_stops(self._view, unit)
         later = [
             name
@@ -253,21 +268,21 @@ class StopBarriers:
                 self._view.outbox.send(peer, _message_of(raised))
 
     def receive_done(self, peer: NodeName, message: BarrierDone) -> None:
-        """Record a node's answer to a barrier."""
+        """Record a node's reply to a barrier."""
         raised = self._raised.get(message.unit)
         if raised is not None and raised.barrier == message.barrier:
             raised.done[peer] = None
             self._progress(raised)
 
     def _progress(self, raised: _RaisedBarrier) -> None:
-        # Each dependent's node decides whether other instances still serve it. That node sees the barriers
-        # of two instances that stop at the same time one after the other.
+        # Each dependent's node decides whether other instances of the provider still serve the dependent. If
+        # two instances stop at the same time, that node still handles their barriers in sequence.
         raised.missing = [] if raised.is_answered else self._missing(raised)
         if raised.is_answered or raised.missing:
             return
         if self._remaining(raised.unit):
-            # The alternative provider has gone since this node answered, and Mirrors does not act during a
-            # barrier. So serve the barrier again.
+            # The alternative provider has gone down since this node replied, and Mirrors does not act during
+            # a barrier. So serve the barrier again.
             raised.done.pop(self._view.me, None)
             self._send_requests(raised)
         else:
@@ -303,7 +318,7 @@ class StopBarriers:
     # The dependents' side
 
     def serve(self, peer: NodeName, message: Barrier) -> None:
-        """Stop the local dependents of a peer's provider, and answer when they are down."""
+        """Stop the local dependents of a peer's provider, and reply when they are down."""
         key = (peer, message.unit)
         known = self._served.get(key)
         if known is not None and known.barrier == message.barrier:
@@ -339,7 +354,7 @@ class StopBarriers:
         return self._serve_further(served)
 
     def _stop_done(self, done: JobDone) -> None:
-        """Continue with the barrier that asked for a stop job, unless that barrier has ended."""
+        """Continue with the barrier that requested a stop job, unless that barrier has ended."""
         for served in list(self._served.values()):
             if done.job in served.jobs:
                 del served.jobs[done.job]
@@ -379,15 +394,15 @@ class StopBarriers:
         return has_alternative(self._view, self._readiness, unit, provider)
 
     def _remaining(self, provider: UnitName) -> list[UnitName]:
-        """List the local units that must still stop before the provider may."""
+        """List the local units that must still stop before the provider may stop."""
         blocking = (name for name in self._dependents(provider) if self._is_in_the_way(provider, name))
         return [name for name in blocking if not self._has_alternative(name, provider)]
 
     def _is_in_the_way(self, provider: UnitName, unit: UnitName) -> bool:
         """Whether a dependent still runs and must stop before the provider.
 
-        A dependent that is down with a start job waits at its closed gate. A unit that is only ordered after
-        the provider counts while it is stopping or holds a grant here.
+        A dependent that is down and has a start job does not run: it waits at its closed gate. A unit that
+        is only ordered after the provider delays it while that unit is stopping or has a grant on this node.
         """
         observed = self._view.observed(unit)
         if observed.is_down and not observed.is_populated and observed.job in ("", "start"):
@@ -400,7 +415,7 @@ class StopBarriers:
         )
 
     def _stop_again(self, served: _ServedBarrier, units: list[UnitName]) -> None:
-        """Stop the dependents again whose stop job failed or was canceled by a start job."""
+        """Repeat the stop of each dependent whose stop job failed or was canceled by a start job."""
         propagated = propagated_stops(self._view, served.unit)
         for name in units:
             observed = self._view.observed(name)
@@ -420,7 +435,11 @@ class StopBarriers:
                 served.jobs[self._view.jobs.stop(name, self._stop_done)] = None
 
     def _may_stop(self, unit: UnitName) -> bool:
-        """Whether a dependent may get a stop job. After surviving a stop it has no hold to ask."""
+        """Whether a dependent may get a stop job now.
+
+        A dependent that kept running after a stop job has no hold any more, so is_clear() raises its
+        barrier.
+        """
         return not self._view.observed(unit).is_up or self.is_clear(unit)
 
     def _is_stopping_first(self, unit: UnitName, provider: UnitName) -> bool:
@@ -431,12 +450,16 @@ class StopBarriers:
         )
 
     def _restart_deferred(self, unit: UnitName) -> None:
-        """Restart the parts that this unit depends on. They stop after it and start before it."""
+        """Restart the units that are PartOf= this unit and on which this unit depends.
+
+        They stop after this unit and start before it.
+        """
         for name in deferred_stops(self._view, unit):
             # A restart that replaced a stop job would not wait for the hold and its barrier.
             if self._view.observed(name).is_up and not self._view.jobs.is_being_stopped(name):
                 self._restarts[self._view.jobs.run("restart", name, self._restart_done)] = (name, unit)
-                # Withdraw the export before answering the barrier, so that the provider waits for this unit.
+                # Withdraw the export before replying to the barrier, so that the start of ``unit`` waits for
+                # this restart.
                 if self._readiness.exported(name):
                     grant = self._view.grant(name)
                     epoch = grant.epoch if grant is not None else EPOCH_NONE
@@ -453,11 +476,11 @@ class StopBarriers:
     # Both sides
 
     def recheck(self) -> None:
-        """Recheck the barriers: the log may show that an awaited node or a requesting peer is gone."""
+        """Check the barriers again: the log may show that an awaited node or a requesting peer is gone."""
         connected = {
             self._view.me,
             *self._view.connected,
-        }  # these will answer; skipping them keeps this cheap
+        }  # these nodes will reply, so skip them to save time
         for raised in [
             raised
             for raised in self._raised.values()
