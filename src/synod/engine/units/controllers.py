@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Passes each unit to the controller of its kind: exclusive, or per-node (Instances=all).
 
-The two kinds share an interface, not a mechanism. An exclusive unit runs under a grant from the log. A
-per-node unit needs no grant, so starting or stopping one instance needs neither a commit nor a quorum.
+The two controllers have the same interface but work differently. An exclusive unit runs under a grant from
+the log. A per-node unit needs no grant, so starting or stopping a single instance needs neither a commit nor
+a quorum.
 """
 
 from typing import Final, Protocol
@@ -53,8 +54,9 @@ class Controllers:
     def of(self, unit: UnitName) -> Controller:
         """Return the controller that decides whether a unit may start here.
 
-        While the adopted and the local annotation differ, a start needs a grant if either says so.
-        reconcile() goes by the adopted annotation alone, because only that one has grants.
+        While the adopted and the local annotation differ, a start needs a grant if either makes the unit
+        exclusive. reconcile() uses only the adopted annotation, because the planner makes grants for that
+        annotation alone.
         """
         return self.exclusive if self._view.is_exclusive(unit) else self.per_node
 
@@ -71,7 +73,7 @@ class Controllers:
         self._publisher.reconcile(unit)
 
     def _runs_again(self, unit: UnitName) -> bool:
-        """Whether a unit that was stopped with its provider runs again, whoever has started it."""
+        """Whether a unit that was stopped with its provider is running again, however it was started."""
         observed, provider = self._view.observed(unit), self._barriers.stopped_by[unit]
         is_stopping = self._view.jobs.is_own_stop(unit) or provider in self._barriers.providers
         is_running = not (observed.is_down or observed.is_unclear or is_stopping)

@@ -1,11 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts and stops this node's exclusive units, and releases their grants.
 
-The controller compares the grant and the desired state with the state that PID 1 reports. It keeps three
-invariants:
+When the log grants a unit to this node, the controller waits until the start check passes, opens the unit's
+gate and requests a start job. When the grant is revoked or the desired state becomes stopped, it closes the
+gate, requests a stop job, and proposes ``Release`` once the unit is down. exclusive_state.py records the
+progress under each grant, which is called a *run*.
+
+The controller keeps three invariants:
 
 - The gate of an exclusive unit is open only while this node holds its grant and the unit may start now.
-- A grant is released only after its gate is closed and no process of the unit is left (safety rule 2.2).
+- A grant is released only after its gate is closed and no process of the unit is left (docs/safety.md, 2.2).
 - The controller never undoes a unit's own exit or an administrator's job. It releases the grant and reports
   the reason.
 """
@@ -67,9 +71,9 @@ class ExclusiveController:
         self._replaced = units
 
     def defer_starts_of(self, units: Container[UnitName]) -> None:
-        """Start no unit while it is in ``units``: an administrator may have stopped it.
+        """Do not start a unit while it is in ``units``, because an administrator may have stopped it.
 
-        The caller owns the table, and enqueues each unit that it removes.
+        The caller owns the table, and must queue each unit that it removes for reconciling.
         """
         self._deferred.append(units)
 
@@ -166,7 +170,8 @@ class ExclusiveController:
 
     def _release_start_lock(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
         """Release the start lock when the start has ended, or cannot happen at present."""
-        is_idle = seen.is_still and not (self.is_open(unit) or self._view.jobs.is_stale(unit))  # jobs or not
+        # A unit is idle behind a closed gate even if it has a job.
+        is_idle = seen.is_still and not (self.is_open(unit) or self._view.jobs.is_stale(unit))
         is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
         if self._start_locks.is_held(unit, grant) and (
             is_over or (is_idle and self._start_check.is_kept_down(unit))
@@ -174,10 +179,10 @@ class ExclusiveController:
             self._start_locks.release(unit, grant)
 
     def _why_unusable(self, unit: UnitName) -> str:
-        """Return the reason to release a grant unused; empty if the grant is usable.
+        """Return the reason to release a grant without starting the unit; empty if the grant is usable.
 
-        The instance limit may have been lowered while the grant was being committed. A unit that kept
-        running without its ticket and is now down must wait for the ticket without a grant.
+        The instance limit may have been lowered while the grant was being committed. Or the unit kept
+        running without its ticket and is now down, so it must wait for the ticket without a grant.
         """
         if self._is_in_conflict(unit):
             return "more instances were granted than Instances= allows"
@@ -200,7 +205,7 @@ class ExclusiveController:
         return grant.is_revoked or row.desired is not Desired.STARTED or is_departing
 
     def _is_start_deferred(self, unit: UnitName) -> bool:
-        """Whether an administrator may have stopped the unit here, and the log does not have that yet."""
+        """Whether an administrator may have stopped the unit here, and the log does not record that yet."""
         return any(unit in units for units in self._deferred)
 
     def _start(self, unit: UnitName, grant: Grant, run: ExclusiveRun) -> None:
@@ -224,13 +229,13 @@ class ExclusiveController:
             self._view.outbox.put(Prepare(unit=unit))
 
     def _supervise(self, unit: UnitName, grant: Grant, run: ExclusiveRun, seen: LocalUnit) -> None:
-        """Set the gate of a unit that is up, activating or deactivating.
+        """Open or close the gate of a unit that still has a process or a job.
 
-        PID 1 may not have reported this node's jobs yet. If too many instances run, an instance that exits
-        stays down.
+        The job may be a job of this agent that PID 1 has not reported yet. If too many instances run, the
+        gate is closed, so that an instance that exits stays down.
         """
         if seen.is_unclear:
-            return  # it may be stopping: leave the gate as it is until PID 1 answers
+            return  # it may be stopping: leave the gate as it is until PID 1 replies
         run.note_activity(seen)
         is_going_down = seen.job == "stop" or (seen.is_down and not seen.job and not run.has_job)
         if is_going_down or run.is_stopping:
@@ -270,11 +275,12 @@ class ExclusiveController:
             self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
         )
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
-            pass  # a start job will make its request at the gate; leftover processes ignore a stop job
+            pass  # a start job will make its request at the gate; a stop job ends no leftover process
         elif run.has_job or self._view.is_shutting_down or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
-            # In a shutdown PID 1 has stop jobs of its own, ordered behind the drain: ours would wait for it.
+            # During a shutdown this point is not reached: PID 1 has its own stop jobs, which wait for
+            # synod-drain.service, and the agent's job would wait for it too.
             self._request_stop_job(unit, run)
 
     def _request_stop_job(self, unit: UnitName, run: ExclusiveRun) -> None:
@@ -284,7 +290,7 @@ class ExclusiveController:
         """Handle a wanted unit that is down after an attempt: start it again, or release its grant."""
         if not self._is_start_deferred(unit):
             self._classify_down(unit, run, seen)
-            self._save(unit)  # first: behind a closed gate the next agent would start it again
+            self._save(unit)  # save first: after the gate closes, the next agent would restart the unit
         self._gates.close(unit)
         if self._is_start_deferred(unit) or run.exit_report is None:
             return
@@ -300,7 +306,8 @@ class ExclusiveController:
         attempt = run.attempt
         is_lost = attempt.is_inherited and not attempt.has_begun and self._has_left_no_trace(unit, seen)
         if unit in self._barriers.stopped_by or attempt.is_unsure or is_lost:
-            # This includes a start that failed while its provider stopped: it is repeated with the provider.
+            # This includes a start that failed while its provider stopped. That start is repeated when the
+            # provider is up again.
             run.reset()
             attempt.note_unsure(is_unsure=False)
             self._view.outbox.enqueue([unit])
@@ -321,8 +328,8 @@ class ExclusiveController:
     def _has_left_no_trace(self, unit: UnitName, seen: LocalUnit) -> bool:
         """Whether the agent that opened the gate may have died before PID 1 received its start job.
 
-        A start leaves a trace in the hold: active if the unit exited by itself, failed after a stop job that
-        no agent observed.
+        The state of the hold shows whether the unit was started. The hold is active if the unit exited by
+        itself, and failed after a stop job that no agent observed.
         """
         hold = self._view.observed(hold_of(unit))
         return seen.active == hold.active == "inactive" and not hold.job
@@ -330,7 +337,7 @@ class ExclusiveController:
     def _has_worked(self, unit: UnitName, run: ExclusiveRun, seen: LocalUnit) -> bool:
         """Whether a oneshot has succeeded although it was never observed to be up.
 
-        PID 1 signals that only once. If no agent was running then, the active hold is the evidence.
+        PID 1 signals the success only once. If no agent was running at that time, the active hold proves it.
         """
         view = self._view
         is_over = run.attempt.is_inherited and seen.active == "inactive" and not seen.was_skipped
@@ -368,7 +375,7 @@ class ExclusiveController:
         if is_departing and not self._view.is_departure_committed:
             return  # if it were released now, the leader would grant it to this node again
         if self._view.jobs.is_stale(unit):
-            return  # the unit is reconciled again when PID 1 has answered
+            return  # the unit is reconciled again when PID 1 has replied
         run.release()
         self._barriers.forget_stopped_by(unit)
         text = f"Releasing the grant of '{unit}' ({release.ending}): {release.reason}."
@@ -394,9 +401,10 @@ class ExclusiveController:
 
     @property
     def may_run_any(self) -> bool:
-        """Whether an exclusive unit may be running here, whoever started it.
+        """Whether an exclusive unit may be running here, however it was started.
 
-        A unit counts as exclusive by the local annotation, by the adopted annotation, or by its grant.
+        A unit is treated as exclusive if the local or the adopted annotation makes it so, or if it has a
+        grant.
         """
         if any(epoch != EPOCH_NONE for epoch in self._view.open_gates.values()):
             return True
@@ -418,7 +426,7 @@ class ExclusiveController:
         return unit in self._view.open_gates
 
     def gate_passed(self, unit: UnitName) -> None:
-        """Note that a start has waited at the gate until it was open."""
+        """Record that a start has waited at the gate until it was open."""
         if unit in self._runs:
             self._runs[unit].attempt.note_gate_passed()
 
@@ -428,7 +436,10 @@ class ExclusiveController:
         return run is not None and run.is_starting
 
     def reset_run(self, unit: UnitName) -> None:
-        """Reset the run after a stop that a later request may supersede: the stop is not an exit."""
+        """Reset the run after an administrator's stop, so that the stop is not taken for an exit.
+
+        A later start request may supersede the stop, and the unit must then start again.
+        """
         run = self._runs.get(unit)
         if run is not None:
             run.reset()

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The state of an exclusive unit on the node that holds its grant; docs/state-machines.md draws it.
+"""The state of an exclusive unit on the node that holds its grant; docs/state-machines.md has a diagram.
 
-RunState says how far the agent has got with the unit. Attempt holds the evidence from which the controller
-decides why a unit is down: it failed, it finished, or PID 1 skipped its start.
+An ``ExclusiveRun`` covers a unit for the lifetime of a single grant, and the controller in exclusive.py
+drives it. Its ``RunState`` is the agent's progress with the unit. Its ``Attempt`` holds the evidence from
+which the controller decides why the unit is down: it failed, it finished, or PID 1 skipped its start because
+the gate was closed.
 """
 
 from collections.abc import Mapping
@@ -24,7 +26,7 @@ class RunState(Enum):
     """The agent's progress with one grant, not the unit's ActiveState. synodctl(1) documents the values."""
 
     WAITING = "waiting"
-    """No attempt and no job of the agent. If the unit is down, that does not count as an exit."""
+    """No attempt is in progress and the agent has no job. If the unit is down, that is not an exit."""
     STARTING = "starting"
     """The agent's start job has not ended."""
     START_ABORTED = "start-aborted"
@@ -45,9 +47,9 @@ class RunInput(Enum):
     """The causes of a change of RunState."""
 
     START = auto()
-    """The controller asked PID 1 for a start job."""
+    """The controller requested a start job from PID 1."""
     STOP = auto()
-    """The controller asked PID 1 for a stop job."""
+    """The controller requested a stop job from PID 1."""
     JOB_DONE = auto()
     FOUND_STARTED = auto()
     """The unit is up, or a start can pass its open gate, or an earlier agent started it."""
@@ -58,11 +60,14 @@ class RunInput(Enum):
     REVIVED = auto()
     """The unit has a job or a process again before its release was proposed."""
     REVIVED_AFTER_RESET = auto()
-    """The same, if the exit was the failure of a job that ended after a RESET."""
+    """Like REVIVED, if the exit was the failure of a job that ended after a RESET."""
     RELEASE = auto()
     """The controller proposed the release of the grant."""
     UNKNOWN_OUTCOME = auto()
-    """It is unknown whether the release was committed. This and the next two restore the previous state."""
+    """It is unknown whether the release was committed, so the run returns to its previous state.
+
+    This input returns to WAITING. The next two return to RUNNING and to EXITED.
+    """
     UNKNOWN_OUTCOME_AFTER_START = auto()
     UNKNOWN_OUTCOME_AFTER_EXIT = auto()
 
@@ -125,24 +130,26 @@ class Attempt:
     """Evidence about the latest attempt to run the unit. The fields are independent of each other."""
 
     was_gate_closed: bool = False
-    """A start condition closed the gate while the unit ran or started, so PID 1 may have skipped a start.
+    """The gate was closed while the unit ran or started, so PID 1 may have skipped a start.
 
-    A gate that is closed because of a stop job does not count.
+    Only an unmet condition for the start sets this flag, not a gate that is closed for a stop job.
     """
     was_gate_late: bool = False
-    """The gate opened for a start that is not known to have waited for it.
+    """The gate opened for a start job that is not known to have waited for it.
 
-    PID 1 may have skipped that start just before: at boot, or while the unit ran elsewhere, no job waits.
+    PID 1 may have skipped that start just before the gate opened. A job does not wait at the gate during the
+    boot, or while the unit runs on another node.
     """
     has_begun: bool = False
-    """The next agent may count the unit as exited if it finds it down, even without a trace in its hold.
+    """The unit was observed to be activating or deactivating, or to be up behind a closed gate.
 
-    The unit was observed activating or deactivating, or up behind a closed gate.
+    If the next agent finds the unit down, it may then assume an exit, even if the hold shows no start.
     """
     is_unsure: bool = False
     """PID 1 may not have received the last job, and the unit's state would not show that.
 
-    The call had no reply, or the hold or the failed state is left over from the previous run.
+    Either the call to PID 1 got no reply, or an active hold or a failed state is left over from the previous
+    run.
     """
     is_inherited: bool = False
     """An earlier agent opened the gate, and this agent has observed no start."""
@@ -151,7 +158,7 @@ class Attempt:
     was_up: bool = False
     """The unit was up in this attempt or in an earlier attempt under the same grant."""
     was_in_transition: bool = False
-    """The unit was activating or deactivating under this grant, so a failed state is not an older one."""
+    """The unit was activating or deactivating under this grant, so a failed state is from this grant too."""
 
     def has_failed(self, seen: LocalUnit) -> bool:
         """Whether a unit that is down failed in this attempt. A skipped start keeps an old failed state."""
@@ -172,7 +179,7 @@ class Attempt:
         self.was_up = True
 
     def note_activity(self, seen: LocalUnit) -> None:
-        """Record that the unit has a process or a job, or that the agent has asked for a job."""
+        """Record that the unit has a process or a job, or that the agent has requested a job."""
         self.is_unsure = self.is_unsure and seen.is_gone
         self.is_inherited = False
 
@@ -216,13 +223,13 @@ class Attempt:
         self.was_gate_closed = self.was_gate_late = False
 
     def reset(self) -> None:
-        """Forget the evidence that would make a unit that is down count as exited."""
+        """Forget the evidence from which a unit that is down would be considered to have exited."""
         self.is_inherited, self.has_begun, self.failure = False, False, ""
 
 
 @dataclass(slots=True)
 class ExclusiveRun:
-    """One unit under one grant of this node. While a run exists, the node needs its watchdog.
+    """A unit under a single grant of this node. While a run exists, the node needs its watchdog.
 
     The methods that change the state raise AssertionError if RUN_TRANSITIONS lacks the transition.
     """
@@ -268,13 +275,13 @@ class ExclusiveRun:
         self.job = job
 
     def job_done(self, done: JobDone, seen: LocalUnit) -> None:
-        """Take the result of the job that was passed to start() or stop()."""
+        """Record the result of the job that was passed to start() or stop()."""
         self._advance(RunInput.JOB_DONE)
         self.job = None
         self.attempt.note_result(done, seen)
 
     def found_started(self) -> None:
-        """Count the unit as started, whoever started it."""
+        """Record that the unit was started, by the agent or in any other way."""
         if self.state not in _STARTED:
             self._advance(RunInput.FOUND_STARTED)
 
@@ -287,12 +294,12 @@ class ExclusiveRun:
             self.exit_report = None
 
     def note_progress(self, seen: LocalUnit) -> None:
-        """Record whether the next agent may count the unit as exited if it finds it down."""
+        """Record whether the next agent may assume an exit if it finds the unit down."""
         state = self.origin if self.state is RunState.FAILED_STOPPING else self.state
         self.attempt.note_progress(seen, is_started=state in _STARTED)
 
     def reset(self) -> None:
-        """Abandon the attempt: from now on a unit that is down has not exited. A job is not canceled."""
+        """Abandon the attempt, so that it is no longer an exit if the unit is down. No job is canceled."""
         self._advance(RunInput.RESET)
         self.origin, self.exit_report = RunState.WAITING, None
         self.attempt.reset()
@@ -322,9 +329,10 @@ class ExclusiveRun:
         self.is_prepared = True
 
     def is_restart_superseded(self, row: Row, seen: LocalUnit) -> bool:
-        """Take note of a new stop request in the log; return whether it arrived during a restart job.
+        """Record a new stop request in the log, and return whether it arrived during a restart job.
 
-        The start half of that job would ask at the gate, and count as a later start request.
+        The caller must then replace that job with a stop job. Otherwise the start half of the restart would
+        call the gate, and that call would be taken for a later start request.
         """
         if row.desired is not Desired.STOPPED or row.revision == self.handled_revision or seen.is_unclear:
             return False

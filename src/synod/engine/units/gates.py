@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The two mechanisms that hold back the start of a local unit: gates and start locks.
+"""The two mechanisms that delay the start of a local unit: gates and start locks.
 
-A gate is a file that PID 1 checks as a start condition (safety rule 2.1). The controllers decide whether a
-unit may start. Gates adds the conditions that apply to every grant: the lease is fresh, the watchdog is
-armed, and the log has this node's annotation. A gate also stays closed while this node's stop request is
-uncommitted. A later start must then make its own request, or the stop would undo it.
+A unit's gate is open while its grant file exists, which PID 1 checks as a start condition (docs/safety.md,
+2.1). The controllers decide whether a unit may start. ``Gates`` adds the conditions that apply to every
+grant: the lease is fresh, a required watchdog is armed, and the log has this node's annotation. A gate also
+stays closed while this node has an uncommitted stop request for the unit. A later start must then make its
+own request; otherwise the stop would undo that start.
 
 A start lock keeps units with Serialize= from starting at the same time. A node acquires the lock through the
 log when nothing else delays the start, and releases it when the start has ended.
@@ -29,7 +30,10 @@ class Gates:
         self._open = dict(found_open)
         view.share_open_gates(self._open)
         self._sources: dict[UnitName, str] = {}
-        """The source node written in each open gate. A later start must not read an outdated source."""
+        """The ``WriteGrant.source`` last written for each open gate.
+
+        The file is rewritten when the source changes, because a later start must not read an outdated value.
+        """
 
     def set(self, unit: UnitName, grant: Grant, *, is_open: bool) -> None:
         """Open a gate if ``is_open`` and that is safe, else close it. An unchanged gate is not written."""
@@ -49,10 +53,10 @@ class Gates:
             )
 
     def close(self, unit: UnitName) -> None:
-        """Close a gate, and mark its unit as stale.
+        """Close a gate, and mark its unit as stale, so that its state is read again.
 
-        A start that has passed the gate shows in every later reading of the unit, because PID 1 checks the
-        conditions and changes the unit's state in one step.
+        If a start has passed the gate, every later reading of the unit shows that, because PID 1 checks the
+        conditions and changes the unit's state in a single step.
         """
         self._sources.pop(unit, None)
         if self._open.pop(unit, None) is not None:
@@ -69,7 +73,7 @@ class StartLocks:
         self._proposed: dict[UnitName, Epoch] = {}
 
     def try_acquire(self, unit: UnitName, grant: Grant) -> bool:
-        """Return whether Serialize= lets the unit start now. If not, propose to take the lock if free."""
+        """Return whether Serialize= lets the unit start now. If the lock is free, propose to acquire it."""
         state = self._view.state
         if unit not in state.edges.serialized:
             return True

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Reports the exits that release no grant to the log, for OnFailure= and OnSuccess=.
+"""Reports exits to the log for OnFailure= and OnSuccess=, in the cases in which no grant is released.
 
-A per-node unit has no grant. Its exit is inferred from two observations, which may skip states; an exit that
-no agent observes triggers nothing. An exclusive unit keeps its grant during a restart, and when it stops
-with a provider. Its hold announces the stop, but only the later state shows whether the unit did exit, and
-whether it failed.
+Usually the release of a grant reports a unit's exit. This module proposes ``UnitExited`` in the other cases:
+
+- A per-node unit has no grant. Its exit is inferred by comparing two observations, between which the unit
+  may have passed through other states. An exit that no agent observes triggers nothing.
+- An exclusive unit keeps its grant during a restart, and when it stops with a provider. Its hold announces
+  the stop, but only the unit's later state shows whether it did exit, and whether it failed.
 """
 
 from dataclasses import replace
@@ -31,7 +33,7 @@ class ExitReporter:
         """The number of unsettled UnitExited proposals for each unit."""
 
     def expect(self, unit: UnitName) -> None:
-        """Note that an exclusive unit is about to go down, and to keep its grant."""
+        """Record that an exclusive unit is about to stop and will keep its grant."""
         grant, spec = self._view.grant(unit), self._view.spec(unit)
         if grant is not None and spec is not None and (spec.on_failure or spec.on_success):
             self._expected[unit] = self._view.observed(unit).jobs_done
@@ -53,7 +55,7 @@ class ExitReporter:
         is_over = _is_between_runs(seen) or seen.active == "activating"
         if not is_over and not seen.is_up:
             return
-        is_over = is_over or done is None or seen.jobs_done > done  # else its job was cancelled, or failed
+        is_over = is_over or done is None or seen.jobs_done > done  # else its job was canceled, or failed
         self._expected.pop(unit, None)
         if is_over and self._view.row(unit).desired is not Desired.STOPPED:  # else Release reports it
             self._unsettled[unit] = self._unsettled.get(unit, 0) + 1
@@ -81,7 +83,8 @@ class ExitReporter:
         self._last[unit] = seen
         has_failed = _was_failure(seen)
         following = spec.on_failure if has_failed else spec.on_success
-        if following and _has_ended(last, seen) and not view.is_shutting_down:  # a shutdown counts as a move
+        # A stop during a shutdown is treated like a move, and triggers nothing.
+        if following and _has_ended(last, seen) and not view.is_shutting_down:
             command = UnitExited(unit=unit, node=view.me, epoch=EPOCH_NONE, has_failed=has_failed)
             self._proposals.put(command, lambda _: None)
 

@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts and stops this node's instances of per-node units (Instances=all), which need no grant.
 
-PerNodeController carries out each start or stop request in the log once. If an administrator then starts or
-stops the local instance, that stands. The saved state records the progress for the next agent, because a
-request may be committed, or a provider may return, while no agent runs.
+``PerNodeController`` carries out each start or stop request in the log once, and identifies the
+request by its revision. If an administrator then starts or stops the local instance, the controller does not
+undo that. The saved state records the progress for the next agent, because a request may be committed, or a
+provider may come up again, while no agent runs.
 
-The controller has two helpers. UpheldInstances restarts an instance for Upholds=. OneshotResults detects
-successful starts that leave no active unit. Both ignore an exit that no agent has observed.
+The controller has two helpers. ``UpheldInstances`` decides when to restart an instance for Upholds=.
+``OneshotResults`` detects successful starts that leave no active unit. Both ignore an exit that no agent has
+observed.
 """
 
 from collections.abc import Mapping
@@ -37,7 +39,7 @@ class _Record:
     revision: int
     has_run: bool = False
     is_stopped: bool = False
-    """That run had a stop job, so its end does not count as a failure."""
+    """The instance's last run had a stop job, so its end does not add to the fail count."""
     fail_count: int = 0
     """How often the instance has failed or finished."""
     forget_at: int = 0
@@ -47,7 +49,7 @@ class _Record:
 class UpheldInstances:
     """Decides when Upholds= restarts a local instance, however it has ended.
 
-    The limits are those that model.recovery applies to exclusive units. An exit that no agent observed
+    The limits are those that model/recovery.py applies to exclusive units. An exit that no agent observed
     restarts nothing: a new agent cannot distinguish it from an exit after which the last agent gave up.
     """
 
@@ -56,7 +58,7 @@ class UpheldInstances:
         self._records: dict[UnitName, _Record] = {}
 
     def reconcile(self, unit: UnitName) -> bool:
-        """Follow an instance; return True, once, when it has ended and is to be started again."""
+        """Track an instance's state. Return True, once, when it has ended and must be started again."""
         view, row, seen = self._view, self._view.row(unit), self._view.observed(unit)
         if row.spec is None or unit not in view.state.edges.upheld_by:
             self._records.pop(unit, None)
@@ -90,7 +92,8 @@ class UpheldInstances:
 class OneshotResults:
     """Detects successful starts that leave no active unit: Type=oneshot, or skipped by a condition.
 
-    No unit state shows such a start and no release reports it, but units that require this unit wait for it.
+    Units that require such a unit wait for its start. The unit's state does not show the success, and there
+    is no grant whose release would report it. So the reporter sends these results to the log.
     """
 
     def __init__(self, view: NodeView) -> None:
@@ -100,14 +103,14 @@ class OneshotResults:
         self._done: dict[UnitName, OneshotResult] = {}
 
     def job_done(self, unit: UnitName, result: str) -> None:
-        """Note the end of a start that this node has asked for."""
+        """Record the result of a start job that this agent requested."""
         if result == "done":
             self._begun[unit] = True
         else:
             self._begun.pop(unit, None)
 
     def reconcile(self, unit: UnitName, *, is_handled: bool) -> None:
-        """Follow a unit's observed state. ``is_handled``: the last request needs no further start."""
+        """Track a unit's state. ``is_handled`` means that the last request needs no further start."""
         view, seen = self._view, self._view.observed(unit)
         if seen.active in UP_STATES:
             self._begun.pop(unit, None)
@@ -154,16 +157,20 @@ class PerNodeController:
         self._handled: dict[UnitName, int] = {}
         """For each unit, the revision of the last request that was carried out."""
         self.pending: Final = {unit: None for unit, run in saved.runs.items() if run.is_start_pending}
-        """Pending starts: PID 1 skipped them at a closed gate, as at boot, or Upholds= asks for them."""
+        """Instances that the agent must start when it can.
+
+        Either PID 1 skipped their start at a closed gate, as it does at boot, or Upholds= requires a
+        restart.
+        """
         self._stopped_by_hand: dict[UnitName, None] = {}
-        """Instances that an administrator's stop job is stopping, ahead of any stop by the cluster."""
+        """Instances with an administrator's stop job that began before any stop by the cluster."""
         self._late_starts: dict[UnitName, None] = {}
-        """Start jobs that have not reached their gate yet, which was closed again meanwhile."""
+        """Instances whose gate was closed again before their start job reached it."""
         self._closed: dict[UnitName, None] = {}
-        """Units whose gate was closed and that are still stale: a start job may be reported late."""
+        """Units whose gate was closed and that were not read again yet. A start job may be reported late."""
         runs = [(unit, run) for unit, run in saved.runs.items() if isinstance(run, SavedPerNodeRun)]
         self._held = {unit: run.is_held for unit, run in runs}
-        """Whether the log kept each unit down with another unit when it was last reconciled."""
+        """For each unit, whether a stop propagated in the log applied to it when it was last reconciled."""
         self._started_by_hand = {unit: run.handled_revision for unit, run in runs if run.is_started_by_hand}
         """Instances that an administrator started after a stop request, with that request's revision."""
         self._overridden = {unit: list(run.overridden) for unit, run in runs if run.overridden}
@@ -176,7 +183,7 @@ class PerNodeController:
         """Instances that stop because of a stop request in the log, until their stop job has ended."""
 
     def reconcile(self, unit: UnitName) -> None:
-        """Set the gate of a unit, and carry out its last request if that is still open."""
+        """Open or close a unit's gate, and carry out its last request unless that was done already."""
         row, seen = self._view.row(unit), self._view.observed(unit)
         may_be_here = self._may_be_here(unit)
         is_running = unit in self._view.open_gates and not seen.is_gone and not seen.is_called
@@ -190,7 +197,8 @@ class PerNodeController:
         is_open = may_be_here and not must_stop and self._start_check.may_start(unit, is_running=is_running)
         own = self._view.specs[unit]
         if own.is_exclusive or (seen.is_down and self._is_limited_elsewhere(unit)):
-            # With a number in this node's own annotation even an automatic restart waits for a grant.
+            # If this node's own annotation limits the instances, even an automatic restart waits for a
+            # grant.
             is_open = False
         self._set_gate(unit, seen, is_open=is_open, is_running=is_running)
         if self._view.is_current and not seen.is_unclear:
@@ -239,7 +247,10 @@ class PerNodeController:
             self._late_starts[unit] = None  # the next start job may exist and not be observed yet
 
     def _follow_start(self, unit: UnitName, seen: LocalUnit, *, is_closing: bool) -> None:
-        """Make a start pending that was admitted and then skipped: its caller has seen it succeed."""
+        """Make a start pending if PID 1 skipped it because its gate closed again.
+
+        The caller of that start has seen it succeed, so the agent must start the instance later.
+        """
         has_job = seen.job == "start" or self._view.jobs.is_being_started(unit)
         if is_closing:
             self._closed[unit] = None
@@ -265,7 +276,10 @@ class PerNodeController:
             self.pending[unit] = None
 
     def _carry_out(self, unit: UnitName, handled: int, *, is_stopped: bool, may_start: bool) -> None:
-        """Carry out a request newer than ``handled``, or a start left from the boot or a stop barrier."""
+        """Carry out a request that is newer than the revision ``handled``.
+
+        Also carry out a pending start, and start an instance again that was stopped with its provider.
+        """
         row, seen = self._view.row(unit), self._view.observed(unit)
         if unit in self.pending and may_start:
             del self.pending[unit]
@@ -282,7 +296,7 @@ class PerNodeController:
             self._view.outbox.enqueue([unit])
             self._barriers.forget_stopped_by(unit)
             self.forget(unit)
-            # Even if a stop job exists already: this node gets the results of its own jobs only.
+            # Request a stop job even if the unit has one: the agent receives only its own jobs' results.
             if not seen.is_gone and not (seen.job == "stop" and self._view.is_shutting_down):
                 self._stop(unit, is_requested=row.desired is Desired.STOPPED and row.revision > handled)
         elif may_start and seen.is_gone and not self._start_check.has_propagated_stop(unit):
@@ -300,9 +314,9 @@ class PerNodeController:
             self._requested_stops[unit] = None
 
     def _propagate_stop(self, unit: UnitName, seen: LocalUnit) -> None:
-        """Stop an instance when the log begins to keep it down with another unit.
+        """Stop an instance when the log begins to record that it stopped with another unit.
 
-        No stop barrier does that if the other unit is ordered after this unit.
+        The other unit's stop barrier does not stop the instance if the other unit is ordered after it.
         """
         view, held, overridden = self._view, self._view.row(unit).stopped_with.items(), self._overridden
         if lasting := [item for item in overridden.pop(unit, ()) if item in held]:
@@ -332,7 +346,11 @@ class PerNodeController:
         return is_new and (seen.is_up or seen.is_called) and is_over and not is_ours
 
     def _save(self, unit: UnitName) -> None:
-        """Update the saved state. A job that PID 1 may not have yet is left out: it dies with the agent."""
+        """Update the saved state.
+
+        The effect of a job is not saved until PID 1 shows the job, because a request that PID 1 has not
+        received is lost if the agent dies.
+        """
         view, known = self._view, self._saved.run(unit)
         job = view.observed(unit).job
         is_starting = view.jobs.is_being_started(unit) and job != "start"
@@ -373,22 +391,22 @@ class PerNodeController:
             self._handled[unit] = self._view.row(unit).revision
 
     def _is_limited_elsewhere(self, unit: UnitName) -> bool:
-        """Whether another node's new annotation limits the number of instances (safety rule 7.1)."""
+        """Whether another node's new annotation limits the number of instances (docs/safety.md, 7.1)."""
         state = self._view.state
         return adoption.limit(self._view.row(unit), state.nodes, state.specs) is not None
 
     def wanted_at_boot(self, unit: UnitName) -> None:
-        """Remember that PID 1 wanted a unit before the cluster could answer."""
+        """Record that PID 1 tried to start a unit during the boot, before the cluster could decide."""
         self.pending[unit] = None
         self._saved.save(unit, replace(self._saved.run(unit), is_start_pending=True))
 
     def forget(self, unit: UnitName) -> None:
-        """Drop the pending start: the unit has got a grant, or a stop request."""
+        """Drop the pending start, because the unit has received a grant or a stop request."""
         self.pending.pop(unit, None)
         self._late_starts.pop(unit, None)
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Note that a start will never get to the gate."""
+        """Record that PID 1 dropped a start job, which therefore will never reach the gate."""
         self._late_starts.pop(unit, None)
 
     def reopen_request(self, unit: UnitName) -> None:
@@ -413,6 +431,7 @@ class PerNodeController:
     def _must_repeat(self, unit: UnitName, result: str) -> bool:
         """Whether a job with this result may have had no effect, so that the request is still open."""
         has_failed = result in ("failed", "timeout") and self._view.observed(unit).is_up
-        # A start that replaced the stop job would count as a later request, but not without the ticket.
+        # If a start job replaced the stop job, it would normally be a later request. But the unit must stop
+        # anyway while it lacks its ticket.
         lacks_ticket = result == "canceled" and any(self._view.row(unit).lacks.values())
         return result == "unknown" or has_failed or lacks_ticket

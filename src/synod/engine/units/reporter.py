@@ -3,6 +3,9 @@
 
 The first report of every agent is its registration. Until that entry is applied, the replicated state is a
 replay of the past, and the node does not act on it.
+
+The state of a unit is reported as an *observation*. Observations are collected for OBSERVE_USEC and proposed
+in a single entry, except that those for which another unit may be waiting are proposed immediately.
 """
 
 from collections.abc import Mapping
@@ -33,11 +36,11 @@ from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 OBSERVE_USEC: Final = Usec(100 * USEC_PER_MSEC)
 """Observations within this span are committed together, because few decisions depend on them."""
 REGISTRATION_TIMEOUT_USEC: Final = Usec(365 * 86400 * USEC_PER_SEC)
-"""A registration is repeated until there is a quorum."""
+"""The timeout of a registration: in effect unlimited, so that it is retried until there is a quorum."""
 
 
 class Reporter:
-    """Registration, annotations and observations of this node."""
+    """Compares the log with this node's own state, and proposes entries for the differences."""
 
     def __init__(
         self, view: NodeView, proposals: Proposals, per_node: PerNodeController, lease: Usec
@@ -62,7 +65,7 @@ class Reporter:
         view.share_releasing_claims(self._releasing_claims)
         self._observe_at: Usec | None = None
         self._is_observing = False
-        """An Observe proposal is unsettled. The next proposal waits, or they could be reordered."""
+        """Whether an Observe proposal is pending. The next waits for it, so that the two stay in order."""
 
     @property
     def deadline(self) -> Usec | None:
@@ -89,7 +92,7 @@ class Reporter:
         if row is None or view.is_shutting_down or view.is_leaving:
             return
         if row.state is NodeState.FENCED and row.boot == view.boot:
-            return  # it is to come back as a new incarnation, once nothing runs (engine.fencing.watchdog)
+            return  # it registers as a new incarnation when its units are down (fencing/watchdog.py)
         if not view.is_registered:
             self._register()
         elif row.state is NodeState.LOST or row.boot != view.boot:
@@ -143,7 +146,7 @@ class Reporter:
                 self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
     def compare_again(self) -> None:
-        """Note that the log may know other annotations of this node than before."""
+        """Compare the annotations again at the next reconcile(), because the log may have changed."""
         self._compared = None
 
     def _report_specs(self) -> None:
@@ -162,7 +165,7 @@ class Reporter:
                 self.unit_seen(unit)  # it may have changed while this agent had no annotation for it
         to_report = [unit for unit in sorted([*changed, *gone]) if not view.jobs.is_stale(unit)]
         if len(to_report) < len(changed) + len(gone):
-            self._compared = None  # compare again when PID 1 has answered for the stale units
+            self._compared = None  # compare again when the stale units have been read
         if not to_report:
             return
         self._is_reporting = True
@@ -177,9 +180,10 @@ class Reporter:
         self._proposals.put(ReportSpecs(node=view.me, reports=reports), settled)
 
     def _is_running(self, unit: UnitName) -> bool:
-        """Whether the unit runs here, by this node's annotation or by none.
+        """Whether the unit runs here, and is annotated here or was adopted as a per-node unit.
 
-        Whether a grant accounts for that is seen when the report is applied: it may be gone by then.
+        Whether a grant covers the instance is decided when the report is applied, because the grant may have
+        ended by then.
         """
         view, adopted = self._view, self._view.row(unit).spec
         was_per_node = adopted is not None and not adopted.is_exclusive
@@ -197,7 +201,7 @@ class Reporter:
         self._proposals.put(ReportDevices(node=view.me, targets=self._devices), settled)
 
     def unit_seen(self, unit: UnitName) -> None:
-        """Queue a unit's state for the next report, unless PID 1 could not be asked."""
+        """Queue a unit's state for the next report, unless the state could not be read from PID 1."""
         if self._view.observed(unit).is_unclear:
             return
         self._note_stop(unit)
@@ -209,7 +213,8 @@ class Reporter:
             self._observe(unit, active)
             is_awaited = active == "activating" and unit in view.state.edges.before
             is_urgent = is_contested(view, unit) or (is_awaited and not view.is_exclusive(unit))
-            # A stop propagates only from a unit that the log has seen up; the next agent cannot report it.
+            # The log propagates a stop only from a unit that it has recorded as up. Report that immediately,
+            # because the next agent could not report it afterwards.
             may_propagate = unit in self._stopped or (active in UP_STATES and not view.is_exclusive(unit))
             is_urgent = is_urgent or (may_propagate and unit in view.state.edges.stopped_with)
             deadline = Usec(view.now + (0 if is_urgent else OBSERVE_USEC))
@@ -219,7 +224,10 @@ class Reporter:
         self._observed[unit], self._changed[unit] = active, None
 
     def _note_stop(self, unit: UnitName) -> None:
-        """Distinguish a stop from a crash. A stop at shutdown does not count: the unit starts again."""
+        """Record whether an instance has a stop job, to distinguish a stop from a crash.
+
+        A stop during a shutdown is ignored, because the unit will start again.
+        """
         view, seen = self._view, self._view.observed(unit)
         if unit in self._per_node.requested_stops:
             self._stopped.pop(unit, None)
@@ -235,8 +243,8 @@ class Reporter:
     def _is_stopped(self, unit: UnitName) -> bool:
         """Return ``Observation.is_stopped`` for a unit.
 
-        For a stop that the log requested, it is true only while the instance is still up. The units that the
-        log kept down for that stop may have been started since.
+        For a stop that the log requested, the value is true only while the instance is still up. A later
+        report must not propagate the stop again: the units that stopped with it may have been started since.
         """
         if unit in self._per_node.requested_stops:
             return self._observed[unit] in UP_STATES
@@ -245,9 +253,11 @@ class Reporter:
     def _state(self, unit: UnitName) -> str:
         """Return the state to report. A unit is not reported as down while it has a process.
 
-        A per-node unit is also reported as activating in the middle of a restart, since no grant shows that
-        it will return; while its start job waits and other units are ordered after it; and, with Conflicts=,
-        while its start waits only for its claim.
+        A per-node unit that is down and has a start job is reported as activating in these cases:
+
+        - It is in the middle of a restart. No grant shows that it will be up again.
+        - Other units are ordered after it.
+        - It has Conflicts=, and its start waits only for its claim.
         """
         seen = self._view.observed(unit)
         if seen.sub == AUTO_RESTART:
@@ -273,10 +283,10 @@ class Reporter:
             self._observe_at = self._observe_at or Usec(view.now + OBSERVE_USEC)
 
     def recheck(self, unit: UnitName) -> None:
-        """Check an enqueued unit at the next report, and report the state of a pre-existing instance.
+        """Check a queued unit at the next report, and report the state of a pre-existing instance.
 
-        The log also assumes such an instance on a node that it could not reach. The unit may no longer be
-        annotated here, and is then read only because the log counts it.
+        The log also assumes a pre-existing instance on a node that was unreachable. The unit may no longer
+        be annotated here; the agent then reads its state only because the log lists the instance.
         """
         view, row = self._view, self._view.row(unit)
         if unit in self._observed:
@@ -297,7 +307,7 @@ class Reporter:
         return is_changed or is_unsure or self._oneshot_results.unreported(row.unit) is not None
 
     def _is_early(self, unit: UnitName, active: str) -> bool:
-        """Whether reporting a unit as down would mislead others, because a start is not observed yet.
+        """Whether it is too early to report a unit as down, because a start may not have been observed yet.
 
         A conflicting unit must not start while a start may pass this unit's gate. Also, the planner takes
         the first report of an instance as the outcome of its start, and would move colocated units away.

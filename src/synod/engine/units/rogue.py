@@ -2,11 +2,12 @@
 """Handles instances of exclusive units that run on this node without a grant.
 
 - An instance that was running when this node first annotated the unit is *pre-existing* (``Row.found``). It
-  keeps running until it is granted or until somebody stops the unit (safety rule 7.2).
-- Any other instance is *rogue*: somebody has bypassed the gate. The node raises an alarm and stops the
-  instance, or only raises the alarm with RogueCopy=alarm (safety rule 2.4).
-- Nothing is decided before the log has this node's current annotation, because the report of a pre-existing
-  instance may still be uncommitted.
+  keeps running until it gets a grant or the unit is stopped (docs/safety.md, 7.2).
+- Any other instance is *rogue*: its start has bypassed the gate. The node raises an alarm and stops the
+  instance. With RogueCopy=alarm it only raises the alarm (docs/safety.md, 2.4).
+
+Nothing is decided before the log has this node's current annotation, because the report of a pre-existing
+instance may still be uncommitted.
 """
 
 from synod.base.ids import UnitName
@@ -27,11 +28,14 @@ class RogueInstances:
         self._rogues: dict[UnitName, None] = {}
 
     def forged(self, text: str) -> None:
-        """Raise an alarm about a forged runtime file. reconcile() finds a unit that it has let start."""
+        """Raise an alarm about a forged runtime file.
+
+        If the file let a unit start, reconcile() finds the unit.
+        """
         alarm(self._view, self._proposals, MessageId.FORGED_FILE, f"{self._view.me}: {text}.")
 
     def forget(self, unit: UnitName) -> None:
-        """Note that a unit has a grant."""
+        """Stop treating a unit as rogue, because it has a grant."""
         self._rogues.pop(unit, None)
 
     def reconcile(self, unit: UnitName, seen: LocalUnit) -> None:
