@@ -1,12 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Handles start jobs that are canceled after their gate has made its request.
 
-``Cancellations`` reverts the request in the log if a user has canceled the job.
+PID 1 does not stop a gate when the start job that pulled it in is canceled. So the agent watches the job,
+and ``Cancellations`` reverts the start request in the log if a user has canceled it.
 
-``LingeringGates`` delays the reply to a gate whose job is gone. PID 1 attaches a new start job to a gate
-that is still running. If that gate already has its reply, the agent never learns of the new start: PID 1
-skips the unit, and systemctl reports success. The race cannot be excluded, but it is most likely right after
-the cancellation, when a script runs its next command. So the gate gets no reply at that moment.
+``LingeringGates`` delays the reply to a gate whose job is gone, because of a race. PID 1 attaches a new
+start job to a gate that is still running. If that gate already has its reply, the agent never receives a
+request for the new start: PID 1 skips the unit, and systemctl reports success. The race cannot be excluded,
+but it is most likely right after the cancellation, when a script runs its next command. So the gate gets no
+reply at that moment.
 """
 
 from collections.abc import Callable, Container
@@ -27,9 +29,12 @@ from synod.engine.units.exclusive import ExclusiveController
 from synod.model.commands import Desired, SetDesired
 
 NO_START: Final = ("", "stop")
-"""Job types of a unit for which no start waits for its gate."""
+"""The values of a unit's job type that mean that no start job waits for its gate."""
 LINGER_USEC: Final = Usec(350 * USEC_PER_MSEC)
-"""Longer than a script needs for its next command, and not a duration that scripts commonly sleep."""
+"""How long the reply to a gate without a start job is delayed.
+
+This is longer than a script needs for its next command, and is not a duration that scripts commonly sleep.
+"""
 
 
 class Cancellations:
@@ -43,22 +48,23 @@ class Cancellations:
         self._exclusive = exclusive
         self._proposals = proposals
         self._followed: dict[UnitName, PendingGate] = {}
-        """Waiting gates whose job is followed. The controller must not replace a canceled start."""
+        """Waiting gates whose start job is watched. The controller must not repeat a start that is canceled.
+        """
         self._passed: dict[UnitName, PendingGate] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
-        """Starts past their gates whose job was dropped, and whether the gate was open then."""
+        """Starts whose job was dropped after they had passed the gate, and whether it was open then."""
         exclusive.defer_starts_of(self._followed)
         exclusive.defer_starts_of(self._dropped)
         view.share_past_gate(self._passed)
 
     def passed(self, gate: PendingGate) -> None:
-        """Note that a gate was passed. The start can still be canceled until the unit is activating."""
+        """Record that a start has passed its gate. It can still be canceled until the unit is activating."""
         self._passed[gate.unit] = gate
         self._settle(gate.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Note that PID 1 dropped a job. A start that found the gate closed again is not a cancellation."""
+        """Record that PID 1 dropped a job. A start that found the gate closed again was not canceled."""
         if unit in self._passed:
             self._dropped[unit] = self._exclusive.is_open(unit)
         if unit in self._followed or unit in self._passed:
@@ -69,7 +75,7 @@ class Cancellations:
         return gate.unit in self._followed and self._view.jobs.is_stale(gate.unit)
 
     def reconcile(self, waiting: Container[int]) -> None:
-        """Follow the starts that have passed their gates. ``waiting`` holds the clients without a reply."""
+        """Check the starts that have passed their gates. ``waiting`` holds the clients without a reply."""
         for unit in [unit for unit, gate in self._followed.items() if gate.client not in waiting]:
             self._unfollow(unit)
         for unit, gate in list(self._passed.items()):
@@ -79,7 +85,10 @@ class Cancellations:
                 self._settle(unit)
 
     def _settle(self, unit: UnitName) -> None:
-        """Let the controller start the unit again. A start that never began looks like a skipped start."""
+        """Let the controller start the unit again after a dropped job.
+
+        A start that never began looks like a skipped start, so the run is reset.
+        """
         if self._dropped.pop(unit, None) is None:
             return
         seen = self._view.observed(unit)
@@ -90,7 +99,7 @@ class Cancellations:
     def _revert_if_canceled(self, gate: PendingGate) -> bool:
         """Revert the request if the unit had not begun to start, and return whether it was canceled.
 
-        If the unit had begun, the cancellation is a stop (engine.jobs.restart).
+        If the unit had begun to start, restart.py treats the cancellation as a stop.
         """
         unit, seen = gate.unit, self._view.observed(gate.unit)
         if self._is_gone(gate, is_past=self._dropped[unit] and seen.is_gone and not seen.was_skipped):
@@ -119,11 +128,13 @@ class Cancellations:
     def _is_gone(self, gate: PendingGate, *, is_past: bool) -> bool:
         """Advance the gate's ``JobState``; return whether the job was canceled and can be reverted now.
 
-        ``is_past`` says that the unit may have begun to start. The end of its job is then no cancellation.
+        ``is_past`` means that the unit may have begun to start. The end of its job is then not a
+        cancellation.
         """
         view, seen = self._view, self._view.observed(gate.unit)
         is_committed = gate.state is RequestState.COMMITTED
-        # A claim needs no entry, but it ends with its start job, and then the gate would never open.
+        # A request without a log entry has nothing to revert. But keep watching a start that needs a claim:
+        # the claim ends with the start job, and the gate would then never open.
         if is_committed and gate.revision == 0 and not is_contested(view, gate.unit):
             _ignore_job(gate)
             return False
@@ -146,9 +157,10 @@ class Cancellations:
             gate.advance_job(JobInput.JOB_SEEN)
 
     def _confirm(self, gate: PendingGate, *, is_log_ready: bool) -> bool:
-        """Read a unit again that seems to have no job; return whether its request can be reverted now.
+        """Confirm that a unit has no job by reading it again; return whether to revert its request now.
 
-        A late update may describe the previous start, or may not show the next start yet.
+        A single update is not enough: it may describe the previous start, or may not show the next start
+        yet.
         """
         jobs = self._view.jobs
         if gate.job_state is JobState.QUEUED:
@@ -166,9 +178,11 @@ class Cancellations:
         return gate.job_state is JobState.CANCELED and is_log_ready
 
     def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
-        """Whether a start job that existed at ``since`` and ends now does so without a user's request.
+        """Whether something other than a user's command may end a start job that existed at ``since``.
 
-        A missing lease is not such a cause: a start at its gate keeps waiting.
+        Such causes are a stop by this agent or by a provider, a departure, a replicated state that is not
+        current, and the removal of the annotation. A missing lease is no such cause: the start keeps waiting
+        at its gate.
         """
         view = self._view
         is_ours = view.jobs.is_own_stop(unit) or self._start_check.stops_with_provider(unit, since=since)
@@ -181,7 +195,7 @@ class Cancellations:
             self._propose_stop(gate.unit, lambda _: None)
 
     def revert_without_gate(self, unit: UnitName, revision: int, done: Callable[[UnitName], None]) -> None:
-        """Do the same for a start that ended while no agent was running. ``done`` is always called."""
+        """Like revert(), for a start that ended while no agent was running. ``done`` is always called."""
         is_canceled = self._view.observed(unit).is_gone and not self.has_other_cause(unit)
         if is_canceled and self._is_own_request(unit, revision):
             self._propose_stop(unit, done)
@@ -205,7 +219,7 @@ class Cancellations:
 
 
 def _ignore_job(gate: PendingGate) -> None:
-    """Make sure that the end of the gate's job does not count as a user's cancellation."""
+    """Make sure that the end of the gate's job is not taken for a user's cancellation."""
     if gate.job_state is not JobState.UNSEEN:
         gate.advance_job(JobInput.NOTHING_TO_REVERT)
 
@@ -253,7 +267,7 @@ class LingeringGates:
             elif gate.unit in view.open_gates or (gate.is_rechecked and not view.jobs.is_stale(gate.unit)):
                 del self._lingering_gates[client]
                 view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS, text=gate.text))
-            elif not gate.is_rechecked and gate.until <= view.now:  # start updates are delayed
+            elif not gate.is_rechecked and gate.until <= view.now:  # PID 1's update may be late
                 gate.is_rechecked = True
                 view.jobs.invalidate(gate.unit)
         return joined

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Decides whether a request changes the desired state, and when to propose the change (safety rule 6.1).
+"""Decides whether a request changes the desired state, and when to propose the change (docs/safety.md, 6.1).
 
-``DesiredStateProposer`` decides from this node's copy of the state, which may be old: another node may
-already have committed a stop. ``UnloggedStarts`` therefore proposes an empty entry after each start that
-seems to need no entry, and checks the start again when that entry is applied. Proposing the start itself
-would be wrong, because it could be committed long after the reply and undo a later stop.
+``DesiredStateProposer`` proposes no entry for a start that would change nothing. It decides that from this
+node's copy of the state, which may be outdated: another node may already have committed a stop.
+``UnloggedStarts`` therefore proposes an empty entry after such a start. When that entry is applied, the copy
+is up to date, and the start is checked again. Proposing the start itself would be wrong, because it could be
+committed long after the reply and undo a later stop.
 
-``GracePeriod`` delays the failure of a start while reports about its unit may still be on their way.
-``BootRequests`` proposes the starts of the boot, only for units without a desired state (safety rule 6.3).
+``GracePeriod`` delays the failure of a start while other nodes' reports about its unit may still arrive.
+``BootRequests`` proposes the starts that the boot requested, but only for units without a desired state
+(docs/safety.md, 6.3).
 """
 
 from collections.abc import Callable, Container, Iterable, Sequence
@@ -43,9 +45,9 @@ from synod.model.transaction import Transaction, pulled_in, stopping_cause
 HEARTBEAT_USEC: Final = Usec(2 * USEC_PER_SEC)
 """A peer that is still connected after this time has sent a message in the meantime."""
 GRACE_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long the start of a unit that is new to the log does not fail.
+"""How long after a unit first appears in the log a request to start it does not fail.
 
-One node reports the first instance of a template; the others report it after they have applied that entry.
+A single node reports a new instance of a template first. The others report it after applying that entry.
 """
 COLOCATION_USEC: Final = Usec(500 * USEC_PER_MSEC)
 """How long a start waits for the start of a colocated unit, which may be in the same transaction."""
@@ -63,7 +65,7 @@ class _UnloggedStart:
 
 
 class UnloggedStarts:
-    """Follows the starts that seemed to need no entry, until this node has caught up with the log."""
+    """Tracks the starts that seemed to need no entry, until this node has caught up with the log."""
 
     def __init__(
         self,
@@ -72,7 +74,7 @@ class UnloggedStarts:
         needs_entry: Callable[[UnitName], bool],
         decided: Callable[[PendingRequest, bool], None],
     ) -> None:
-        """``decided`` is called once for a start, with whether it needs an entry after all."""
+        """``decided`` is called once for each start. Its second argument is true if an entry is needed."""
         self._view = view
         self._proposals = proposals
         self._needs_entry = needs_entry
@@ -80,14 +82,15 @@ class UnloggedStarts:
         self._starts: dict[int, _UnloggedStart] = {}
 
     def enter(self, request: PendingRequest, units: list[UnitName]) -> None:
-        """Note that a request has proposed no entry for these units."""
+        """Record that a request has proposed no entry for these units."""
         if units:
             self._starts[request.client] = _UnloggedStart(request, units, self._view.state.applied)
 
     def is_unconfirmed(self, request: PendingRequest, *, is_confirmed: bool) -> bool:
-        """Whether this node may wrongly believe that the unit runs.
+        """Whether the unit may have been stopped although this node's copy of the state shows it running.
 
-        Without a quorum it is enough that the unit's node confirms it (``is_confirmed``).
+        Without a quorum the empty entry cannot be committed. So after HEARTBEAT_USEC a confirmed export from
+        the unit's node (``is_confirmed``) is enough.
         """
         is_trusted = is_confirmed and request.received_at + HEARTBEAT_USEC <= self._view.now
         return request.client in self._starts and not is_trusted
@@ -106,7 +109,7 @@ class UnloggedStarts:
                 self._decide(start, is_needed=True)
 
     def reconcile(self, waiting: Container[int]) -> None:
-        """Propose the empty entries. A start that got its reply at once needs none."""
+        """Propose the empty entries. A start that has already received its reply needs none."""
         for start in list(self._starts.values()):
             if start.request.client not in waiting:
                 self._forget(start)
@@ -128,7 +131,7 @@ class UnloggedStarts:
 
         def settled(change: object) -> None:
             start.proposal = 0
-            if change is not None and self._starts.get(request.client) is start:  # else it is sent anew
+            if change is not None and self._starts.get(request.client) is start:  # else it is retried
                 self.check(request)
                 if self._starts.get(request.client) is start:
                     self._decide(start, is_needed=False)
@@ -154,7 +157,7 @@ class GracePeriod:
         """When each unit was added to the log; NEVER for units from before this agent's registration."""
 
     def note_entry(self, unit: UnitName) -> None:
-        """Note that an entry of the log named a unit."""
+        """Record that a log entry has named a unit."""
         if unit in self._view.state.rows:
             self._added_at.setdefault(unit, self._view.now if self._view.is_registered else NEVER)
         else:
@@ -208,7 +211,10 @@ class DesiredStateProposer:
             self._submit(request)
 
     def _is_left_out(self, provider: UnitName) -> bool:
-        """Whether all local dependents leave the provider out. An await does not name its dependent."""
+        """Whether the start of each local dependent omits the provider because of a conflict.
+
+        All dependents are checked, because an await does not name the dependent that pulled it in.
+        """
         view = self._view
         users = [name for name in view.state.edges.named_by.get(provider, ()) if name in view.specs]
         return bool(users) and all(self._leaves_out(name, provider) for name in users)
@@ -229,7 +235,7 @@ class DesiredStateProposer:
             self._submit_deferred(request)
 
     def _submit_deferred(self, request: PendingRequest) -> None:
-        """Continue with a deferred request if the reason for the delay is gone or the delay is over."""
+        """Continue with a deferred request if the reason for the delay is gone or the delay has ended."""
         is_over = request.propose_at <= self._view.now
         if not isinstance(request, PendingAwait):
             if is_over or not self._is_log_behind(request):
@@ -251,7 +257,8 @@ class DesiredStateProposer:
 
     def _submit(self, request: PendingRequest) -> None:
         spec, known = self._view.spec(request.unit), self._view.row(request.unit).spec
-        # A node whose agent is down may lack its instance too.
+        # For a per-node unit synodctl always proposes an entry, because a node whose agent is down may also
+        # lack its instance.
         is_for_all = known is not None and not known.is_exclusive
         if isinstance(request, PendingCommand) and (request.desired is Desired.STOPPED or is_for_all):
             self._propose(request, [request.unit], request.desired)
@@ -352,7 +359,8 @@ class DesiredStateProposer:
                 if not remaining:
                     self._note_committed(request, RequestInput.ENTRIES_APPLIED)
 
-            if desired is Desired.STARTED and self._proposals.is_idle:  # else its grants would be void
+            # Include the planned grants only if no other proposal is pending, which would void them.
+            if desired is Desired.STARTED and self._proposals.is_idle:
                 set_desired = self._prefetch.start_command(unit)
             else:
                 set_desired = SetDesired(unit=unit, desired=desired, node=self._view.me)

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Plans a start while the gate's process is being spawned, and has other nodes load the providers.
 
-PID 1 needs several milliseconds to spawn that process, and about as long to load a unit. A queued job is not
-a start request (safety rule 6.1) and may not even be a start job, so prefetching starts no unit and proposes
-no entry.
+This is only an optimization. PID 1 needs several milliseconds to spawn the gate's process, and about as long
+to load a unit, so the two are done in parallel. A queued job is not a start request (docs/safety.md, 6.1)
+and may not even be a start job. Prefetching therefore starts no unit and proposes no entry.
 """
 
 from synod.base.ids import UnitName
@@ -42,6 +42,6 @@ class Prefetch:
         return self._planned
 
     def receive(self, message: PrefetchHint) -> None:
-        """Load a unit of this node."""
+        """Have PID 1 load the hinted unit, if it is annotated on this node."""
         if message.unit in self._view.specs:
             self._view.outbox.put(Prepare(unit=message.unit))

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The record of a local start or stop request that has no reply yet, and its two state machines.
 
-``RequestState`` follows the request into the log. ``JobState`` follows the start job that a gate belongs to.
-docs/state-machines.md explains the states. Only the methods of a record write its fields. All times are
-monotonic, in microseconds; NEVER means that a time is not set.
+``RequestState`` tracks whether the log has the entries that the request needs. ``JobState`` tracks whether
+the start job that pulled in a gate still exists. docs/state-machines.md explains the states.
+
+Only the methods of a record write its fields. All times are monotonic, in microseconds; NEVER means that a
+time is not set.
 """
 
 from collections.abc import Iterable
@@ -23,7 +25,7 @@ Each text costs PID 1 a message, and most starts finish sooner.
 
 
 class RequestState(Enum):
-    """How far a request is on its way into the log."""
+    """The progress of a request from its arrival to the commit of its log entries."""
 
     NEW = auto()
     RESUMING = auto()
@@ -139,7 +141,10 @@ class PendingRequest:
         self.revision = 0
         """The log index of the request's own entry for its unit; 0 if it has none."""
         self.overruled = 0
-        """The unit's revision when the start of one instance was requested, which needs no entry itself."""
+        """For the start of a single instance, which needs no entry: the unit's revision at that time.
+
+        The start check ignores a stop request with this revision, because the start is newer.
+        """
         self.status = ""
         """The current status text."""
         self.sent_status = ""
@@ -213,7 +218,7 @@ class PendingGate(PendingRequest):
     has_joined: bool = False
     """Whether an earlier start had passed the gate already. This job ends when that start ends."""
     has_other_cause: bool = False
-    """Whether the job ends, or has ended, without a user's stop. A new agent could not determine this."""
+    """Whether something other than a user's stop ends the job. A new agent could not determine this."""
 
     def advance_job(self, cause: JobInput) -> None:
         """Change the job's state. Raises AssertionError if the table has no such transition."""
@@ -231,7 +236,10 @@ class PendingGate(PendingRequest):
         self.has_joined = True
 
     def note_cause(self, *, has_job: bool, has_other_cause: bool) -> None:
-        """Record whether the job would end without a user's stop. That stays true once the job is gone."""
+        """Record whether something other than a user's stop ends the job.
+
+        Once the job is gone, a recorded cause is kept.
+        """
         self.has_other_cause = has_other_cause or (self.has_other_cause and not has_job)
 
 
@@ -239,7 +247,7 @@ class PendingAwait(PendingRequest):
     """A request of synod-await@: a unit on this node waits for the provider ``unit``."""
 
     is_optional: bool = False
-    """Whether the cluster's own start pulled in this await and can do without the provider (Wants=)."""
+    """Whether a start by the cluster pulled in this await, and does not need the provider (Wants=)."""
 
     def make_optional(self) -> None:
         """Let the await fail as soon as its provider is not being started."""
@@ -247,7 +255,10 @@ class PendingAwait(PendingRequest):
 
 
 class PendingCommand(PendingRequest):
-    """``synodctl start`` or ``stop``. Without --wait (``is_waiting``) it ends in state COMMITTED."""
+    """A request of ``synodctl start`` or ``stop``.
+
+    Without --wait (``is_waiting``), the client gets its reply as soon as the request is COMMITTED.
+    """
 
     def __init__(
         self, client: int, unit: UnitName, received_at: Usec, deadline: Usec, grace_until: Usec,

@@ -1,12 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Follows restart jobs of this node's units through their stop half and their start half.
+"""Tracks the restart jobs of this node's units, and detects stop jobs that replace a start or a restart.
 
-The hold makes one request, for the restart. A stop job that replaces the restart makes no request, and the
-gate of the start half makes its request long after the command. Both can only be classified by following the
-job. A stop job that replaces a start makes no request either, because the hold starts after its unit.
+A restart job stops its unit and then starts it. The calls of the helper units do not suffice to classify the
+following cases, so the agent watches the job itself:
 
-A shutdown cancels the job in the same way, and the agent may learn of the shutdown later. Treating that as a
-stop would prevent the takeover. So the agent first reads synod-drain, which gets its job at the same time.
+- The gate of the start half calls the agent long after the user's command. That call is usually not a new
+  start request.
+- A stop job that replaces a restart causes no call, because the hold has already called for the restart.
+- A stop job that replaces a start causes no call either, because the hold starts only after its unit.
+
+A shutdown cancels a job in the same way as a user's stop, and the agent may be notified of the shutdown
+later. Treating that as a stop request would keep the unit from starting on another node. So the agent first
+reads synod-drain.service, which gets a stop job at the same time in a shutdown.
 """
 
 from synod.base.ids import UnitName
@@ -44,17 +49,17 @@ class Restarts:
         self._unchecked: dict[UnitName, None] = {}
         """Restarts that this agent found in progress before its state was current."""
         self._dropped: dict[UnitName, tuple[Usec, int]] = {}
-        """Canceled jobs, until the unit is read again: when each began, and the unit's revision.
+        """Units whose job was canceled, until they are read again: when the job began, and the revision.
 
-        The time is NEVER for a start job, which the agent may not have seen.
+        The time is NEVER for a start job, which the agent may not have observed.
         """
         exclusive.defer_starts_of(self._dropped)
         self._unprepared: dict[UnitName, None] = {}
-        """Restarting units that must first request the oneshot units that ran for their last start."""
+        """Restarting units that wait until the oneshot units that they require have been requested again."""
         start_check.share_unprepared(self._unprepared)
 
     def reconcile(self, unit: UnitName) -> None:
-        """Follow the job of a unit."""
+        """Record the beginning or the end of a unit's restart job."""
         view, seen = self._view, self._view.observed(unit)
         if seen.job in RESTART_JOBS and not seen.is_down and unit not in self._begun:
             self._begun[unit] = view.now
@@ -75,27 +80,34 @@ class Restarts:
                 self._pulling[unit] = 0  # any stop may be later than the restart
 
     def _requires_an_ended_unit(self, unit: UnitName) -> bool:
-        """Decide from the log: a new agent may not have received the readiness of the providers yet."""
+        """Whether the log shows that a required unit has ended and has not completed as a oneshot.
+
+        This uses the log, because a new agent may not have received the readiness of the providers yet.
+        """
         spec = self._view.row(unit).spec
         rows = map(self._view.row, spec.requires if spec is not None else ())
         return any(row.has_ended and not row.is_done for row in rows)
 
     def _requires_a_oneshot(self, unit: UnitName) -> bool:
-        """Whether an exclusive unit requires a finished oneshot unit. Its gate would then stay open."""
+        """Whether an exclusive unit requires a completed oneshot unit.
+
+        The gate would then stay open during the restart, and the oneshot unit would not run again.
+        """
         spec = self._view.spec(unit)
         required = spec.requires if spec is not None and spec.is_exclusive else ()
         return any(self._view.row(name).is_done for name in required)
 
     def gate_committed(self, gate: PendingGate) -> None:
-        """Note that a gate's request is committed."""
+        """Record that a gate's request is committed."""
         if gate.unit in self._unprepared:
             del self._unprepared[gate.unit]
             self._view.outbox.enqueue([gate.unit])
 
     def is_at_gate(self, unit: UnitName) -> bool:
-        """Whether the unit's gate belongs to a restart that needs no log entry.
+        """Whether the call of the unit's gate belongs to a restart that needs no log entry.
 
-        The unit is still to run here, and its required units were up or have been stopped since.
+        That is so if the unit should still run here, and its required units were up when the restart began
+        or have been stopped since.
         """
         view = self._view
         if self.pulls(unit):
@@ -111,7 +123,7 @@ class Restarts:
         return entry is not None and not is_stopped_since(self._view.state.rows, unit, entry)
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
-        """Note that PID 1 dropped a job. A job that timed out (``is_late``) is not a stop request."""
+        """Record that PID 1 dropped a job. A job that timed out (``is_late``) is not a stop request."""
         view, begun = self._view, self._begun.get(unit)
         if begun is None and self._exclusive.is_open(unit) and view.observed(hold_of(unit)).is_down:
             begun = NEVER
@@ -123,7 +135,10 @@ class Restarts:
             view.jobs.invalidate(DRAIN)
 
     def take_ended(self) -> dict[UnitName, int]:
-        """Return, once, the units whose start or restart a user has ended, with their revision then."""
+        """Return the units whose start or restart a user has canceled, each with its revision at that time.
+
+        Each cancellation is returned only once.
+        """
         view, ended = self._view, dict[UnitName, int]()
         for unit in list(self._dropped):
             if view.jobs.is_stale(unit) or view.jobs.is_stale(DRAIN):
@@ -141,7 +156,10 @@ class Restarts:
 
 
 def _is_stopped(seen: LocalUnit, *, is_restart: bool) -> bool:
-    """Whether a unit goes down because its job was canceled. A start may not have begun, or may be over."""
+    """Whether a unit is stopping or down because its job was canceled.
+
+    That is not so for a start job that PID 1 skipped, or that has already succeeded.
+    """
     if seen.job:
         return seen.job == "stop"
     has_ended = seen.is_down and (is_restart or not (seen.was_skipped or seen.has_worked))

@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Carries starts that wait at their gates across a restart of the agent (safety rule 6.1).
+"""Resumes starts that were waiting at their gates when the agent was restarted (docs/safety.md, 6.1).
 
-A gate that loses its connection repeats its request. As a new request, it would undo a stop that was
-committed in between, or repeat a failed start. And a start that was canceled in between has no gate left to
-report that. The agent therefore saves the state of each waiting gate.
+The agent saves the state of each waiting gate, for two reasons:
+
+- A gate that loses its connection repeats its request to the next agent. If that were taken for a new
+  request, it would undo a stop that was committed in between, or repeat a failed start.
+- If the start was canceled while no agent was running, no gate is left to call the next agent. That agent
+  must still revert the request.
 """
 
 from synod.base.ids import UnitName
@@ -33,7 +36,8 @@ class Resumption:
         self._stale_awaits = stale_awaits
         self._found = list(saved.waiting_gates)
         self._committed: dict[UnitName, int] = {}
-        """Gates that have yet to repeat their request, with its log index; 0 if it needed no entry."""
+        """Units whose gate has yet to repeat a committed request, with its log index; 0 if it has no entry.
+        """
         self._undecided = dict.fromkeys(self._found)
         exclusive.defer_starts_of(self._undecided)
 
@@ -88,12 +92,15 @@ class Resumption:
                 self._committed[unit] = saved.request_index if saved.is_committed else row.revision
                 self._stale_awaits.inherit(unit)
             else:
-                self._end(unit)  # a repeated request counts as new
+                self._end(unit)  # a repeated request is treated as new
         for unit in [unit for unit in self._committed if not self._view.observed(unit).job]:
             self._cancellations.revert_without_gate(unit, self._committed.pop(unit), self._end)
 
     def _drop_unannotated(self, unit: UnitName) -> None:
-        """Revert nothing for a unit that has lost its annotation, which may return before the log does."""
+        """Make sure that no request is reverted for a unit that has lost its annotation.
+
+        The annotation may be restored before the log is available again.
+        """
         saved = self._saved.gate(unit)
         if unit in self._committed:
             self._committed[unit] = 0

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Awaits that arrive after their start has ended. As start requests they would undo a later stop.
+"""Recognizes awaits that call the agent after the start that pulled them in has ended.
 
-PID 1 does not cancel a job when the job that pulled it in has ended. So an await may arrive when no unit is
-being started any more: after a start by the cluster, or a start requested from the previous agent.
+The call of an await is normally a request to start its provider. But PID 1 does not cancel a job when the
+job that pulled it in has ended. So an await may call when no unit is being started any more: after a start
+by the cluster, or after a start that was requested from the previous agent. Such an await is *stale*. If it
+were taken for a start request, it would undo a later stop.
 """
 
 from collections.abc import Container
@@ -33,11 +35,11 @@ class StaleAwaits:
         """For each provider, the arrival time of the last gate whose committed request pulled it in."""
 
     def start_ended(self, unit: UnitName) -> None:
-        """Note the end of a start job of this agent, whatever its result."""
+        """Expect stale awaits after a start job of this agent has ended, whatever its result."""
         self._expect(unit, self._mirrors.awaited)
 
     def inherit(self, unit: UnitName) -> None:
-        """Note a start that was requested from the previous agent. Its awaits have not arrived here yet."""
+        """Expect stale awaits for a start that was requested from the previous agent."""
         self._expect(unit, ())
 
     def _expect(self, unit: UnitName, waiting: Container[UnitName]) -> None:
@@ -60,7 +62,7 @@ class StaleAwaits:
             del self._targets[unit]
 
     def gate_committed(self, unit: UnitName, received_at: Usec) -> None:
-        """Note that a gate's start request is committed."""
+        """Record that a gate's start request is committed."""
         spec = self._view.spec(unit)
         self._requested |= dict.fromkeys(spec.pulled_in if spec is not None else (), received_at)
 

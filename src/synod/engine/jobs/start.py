@@ -1,8 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Start and stop requests that wait for a result: gates, awaits, and synodctl start or stop.
+"""Handles the requests that wait for a result: those of gates, awaits, and ``synodctl start`` or ``stop``.
 
-A call from a gate or an await is a request to start the unit (safety rule 6.1). The reply says whether that
-start has succeeded. Until then the client receives status texts.
+The call of a gate or an await is a request to start the unit (docs/safety.md, 6.1). In this module both are
+called *helpers*. A request passes through these steps:
+
+1. handle() accepts it. A helper that calls during the boot, or a gate whose start job is gone, only gets a
+   reply.
+2. If the request comes from a user, desired_state.py proposes the log entries that it needs. A helper that a
+   job of this agent pulled in needs none.
+3. Once the entries are committed, reconcile() repeats the start check and sends status texts to the client.
+4. The client gets its reply when the unit may start here, is up on another node or cannot start, or when the
+   request times out.
 """
 
 from typing import Final, assert_never
@@ -46,9 +54,12 @@ from synod.model.unit_state import AUTO_RESTART, bound_of, mirror_of
 REPLY_MARGIN_USEC: Final = Usec(5 * USEC_PER_SEC)
 """Added to a helper's start timeout, so that the agent's reply ends the helper before PID 1 does."""
 CHECK_INTERVAL_USEC: Final = Usec(50 * USEC_PER_MSEC)
-"""Between two start checks of a request. Checking 50 requests at every event took longer than the starts."""
+"""The minimum time between two start checks of a request.
+
+Checking 50 requests at every event took longer than the starts themselves.
+"""
 CHECK_PER_REQUEST_USEC: Final = Usec(4 * USEC_PER_MSEC)
-"""With many requests, the interval is this long for each, so that the checks take a fixed share of time."""
+"""The check interval per waiting request, so that many requests take only a fixed share of the time."""
 
 
 class StartRequests:
@@ -174,7 +185,10 @@ class StartRequests:
                 self._proposer.begin(request)
 
     def _join_own_start(self, request: PendingRequest) -> None:
-        """Propose nothing for a start that this agent made: a user may just have stopped its provider."""
+        """Propose nothing for a start that this agent requested.
+
+        An entry could undo the stop of a provider that a user has just requested.
+        """
         request.advance(RequestInput.NO_ENTRY_NEEDED)
         if is_contested(self._view, request.unit):
             request.overrule(self._view.row(request.unit).revision)
@@ -191,7 +205,10 @@ class StartRequests:
         )
 
     def _dismiss(self, client: int, request: GateRequest) -> None:
-        """Reply to an obsolete gate. If the start cannot succeed, log why: that may not be logged yet."""
+        """Reply to an obsolete gate, after a delay if its start job is gone.
+
+        If the job is gone and the start cannot succeed, log the reason, which may not be in the journal yet.
+        """
         result, text = self._start_check.evaluate(request.unit), "the start was postponed or canceled"
         if request.job not in NO_START:
             self.waiters.reply(client, ExitStatus.SUCCESS, text)
@@ -219,7 +236,7 @@ class StartRequests:
         return not any(view.jobs.is_being_started(name) or view.observed(name).job for name in users)
 
     def _reply_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
-        """Reply at once. PID 1 skips the unit, and the cluster starts it later (safety rule 4.3)."""
+        """Reply immediately. PID 1 skips the unit, and the cluster starts it later (docs/safety.md, 4.3)."""
         if isinstance(request, GateRequest):
             self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
@@ -320,7 +337,7 @@ class StartRequests:
                 self._start_wait.reconcile_request(command, result)
 
     def _end_if_finished(self, request: PendingGate | PendingCommand) -> bool:
-        """Return whether the unit has finished or was skipped. As in systemd, the start then succeeds."""
+        """Return whether the unit has finished or was skipped. If so, reply with success, like systemd."""
         row = self._view.row(request.unit)
         end = row.failure
         if end is None or end.ending is not StopReason.FINISHED or not (row.has_been_up or end.was_skipped):
@@ -330,7 +347,7 @@ class StartRequests:
         return True
 
     def _fail_if_unsatisfiable(self, request: PendingRequest, result: CheckResult) -> bool:
-        """Return whether the start cannot succeed. If so, fail the request once its grace period is over."""
+        """Return whether the start cannot succeed. If so, fail the request after its grace period."""
         if not self._start_wait.is_stalled(request, result) and result.outlook is not Outlook.UNSATISFIABLE:
             return False
         if self._view.now < request.grace_until:

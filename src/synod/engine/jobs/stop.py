@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Handles the request that a unit's hold makes before the unit stops (safety rules 6.1, 6.2 and 6.4).
+"""Handles the request that a unit's hold makes before the unit stops (docs/safety.md, 6.1, 6.2 and 6.4).
 
-A stop job that the cluster did not cause is a user's stop request, and is committed before the unit stops.
-If that takes too long, the unit stops anyway, and the proposal is retried until the log is available.
+A stop job of an exclusive unit that the cluster did not cause is a user's stop request. The agent commits
+the request, and then raises the unit's stop barrier, which replies to the hold. If the commit takes longer
+than COMMIT_USEC, the unit stops anyway, and the proposal is retried until the log is available. For other
+stop jobs and for restarts, the agent raises the barrier without a commit.
 
-PID 1 merges a user's stop job and the agent's own into one job, so ``StopOrigin`` finds out which was first.
-An agent that was hanging or not running may find its own reasons for the stop before it reads the hold's
-request: its lease has expired, a provider is stopping, or the unit is to move. None of these is the cause of
-a stop that had already begun. Without proof of that order, the stop counts as the cluster's.
+PID 1 merges a user's stop job and the agent's stop job into a single job, so ``StopOrigin`` determines which
+came first. This matters when the agent was hanging or not running. Before it reads the hold's request, it
+may find its own reason for a stop: its lease has expired, a provider is stopping, or the unit must move.
+None of these caused a stop that had already begun. Without proof of that order, the stop is attributed to
+the cluster.
 """
 
 from collections.abc import Callable
@@ -41,27 +44,37 @@ COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
 
 
 class StopOrigin:
-    """Compares when a hold began to stop with what this node has done."""
+    """Determines whether a hold began to stop before any action of this agent could have caused that."""
 
     def __init__(self, view: NodeView, mirror_stops: MirrorStops) -> None:
         self._view = view
         self._mirror_stops = mirror_stops
         self._dropped: dict[UnitName, Usec] = {}
-        """When this agent last learned that a job of each unit was replaced."""
+        """When this agent was last notified that a job of each unit was replaced."""
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Note that a job was dropped: a hold that began to stop for a restart goes on for our stop."""
+        """Record that a job was dropped.
+
+        A hold that began to stop for a restart keeps stopping when the agent's stop job replaces the
+        restart. So the time at which it began no longer shows the origin of the stop.
+        """
         self._dropped[unit] = self._view.now
 
     def is_before_ours(self, request: HoldRequest) -> bool:
-        """Whether a stop is older than all of this node's own: any may reach it by a key in [Unit]."""
+        """Whether the hold began to stop before every unfinished stop that this agent requested.
+
+        Stops of other units are included, because PID 1 may propagate them through dependencies in [Unit].
+        """
         since, ours = request.since, self._view.jobs.stopping_since
         if since is None or since <= self._dropped.get(request.unit, 0):
             return False
         return ours is None or since < ours
 
     def is_first(self, request: HoldRequest) -> bool:
-        """Whether no provider can have caused the stop either. Call this after the units have been read."""
+        """Whether the stop began before the agent's own stops, and no provider can have caused it.
+
+        Call this only after the units have been read from PID 1.
+        """
         spec, since = self._view.spec(request.unit), request.since
         if spec is None or since is None or not self.is_before_ours(request):
             return False
@@ -75,7 +88,10 @@ class StopOrigin:
         return not is_stop_propagated and not any(map(self._is_going_down, spec.needed))
 
     def _is_going_down(self, provider: UnitName) -> bool:
-        """Whether a local provider is stopping or down, not by the cluster. PID 1 may propagate that."""
+        """Whether a local provider is stopping or down, and the cluster did not stop it.
+
+        PID 1 may propagate such a stop to the dependent.
+        """
         seen = self._view.observed(provider)
         is_here = seen.has_failed or not seen.is_still or self._view.grant(provider) is not None
         return is_here and not seen.is_up and not self._view.jobs.is_own_stop(provider)
@@ -113,8 +129,9 @@ class StopRequests:
         self._early: dict[int, tuple[HoldRequest, Usec, bool]] = {}
         """Requests that arrived before this agent knew the cluster's state or its own units.
 
-        Each has a deadline, and whether the stop was the agent's own on arrival. That cannot be found out
-        once the unit is down, and a lease that expires in the meantime is not the cause.
+        Each has a deadline, and a flag for whether the agent had itself caused the stop when the request
+        arrived. The flag cannot be computed later: the evidence is gone once the unit is down, and a lease
+        that expires in the meantime is not the cause.
         """
 
     @property
@@ -149,7 +166,7 @@ class StopRequests:
         for hold in [hold for hold in self._committed if self._is_over(hold)]:
             del self._committed[hold]
             self._saved.save(subject_of(hold), NO_HOLD)
-        # What is left of the lease is for the stop itself.
+        # If the lease is expiring, do not wait for the commit: the stop needs the remaining time.
         self._stop_locally(
             [
                 client
@@ -162,7 +179,7 @@ class StopRequests:
         """Commit a stop that has ended a start or a restart. The hold makes no request in that case."""
         is_requested = unit in self._only_here or any(name == unit for name, _ in self._committing.values())
         if is_requested:
-            return  # both jobs had come before the hold's request
+            return  # the hold made its request after both jobs, so it covers this stop
         if not self._is_ours(unit) and self._is_user_request(unit):
             self._only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
@@ -175,11 +192,12 @@ class StopRequests:
         unit = request.unit
         spec = self._view.spec(unit)
         if spec is None or not self._view.is_member:
-            # Not annotated any more, or no cluster: nothing can depend on it elsewhere.
+            # The unit is no longer annotated, or there is no cluster, so it has no dependents elsewhere.
             self._barriers.raise_(unit, client)
             return
         if (not request.job and self._view.observed(unit).is_gone) or self._is_finished_oneshot(request):
-            # The unit ended by itself and only its hold stops. Dependents that can run without it go on.
+            # The unit ended by itself and only its hold stops. Dependents that can run without the unit keep
+            # running.
             self._view.outbox.put(Reply(client=client, status=ExitStatus.SUCCESS))
             return
         is_user_stop = request.job == "stop" and not request.is_masked and not is_ours
@@ -196,16 +214,19 @@ class StopRequests:
             self._barriers.raise_(unit, client, is_restart=request.is_restart)
 
     def _is_finished_oneshot(self, request: HoldRequest) -> bool:
-        """Whether this stops a finished instance. Dependents that were stopped with it would come back."""
+        """Whether the request is for the stop of an instance that has completed.
+
+        Such a stop needs no barrier: dependents that were stopped with it would only start again.
+        """
         view, row = self._view, self._view.row(request.unit)
         is_done = row.is_done and row.is_done_on(view.me) and view.observed(request.unit).is_still
         return request.job == "stop" and is_done
 
     def job_dropped(self, unit: UnitName, *, is_late: bool) -> None:
-        """Note a stop that was replaced. After a job timeout, trigger OnFailure= as PID 1 does.
+        """Record that a job was replaced or has timed out (``is_late``).
 
-        If the controller's own start leaves no process, the release of the grant reports the failure
-        instead.
+        After a timeout, trigger OnFailure= as PID 1 does. If the job was the controller's own start and
+        leaves no process, the release of the grant reports the failure instead.
         """
         self._pending_starts.job_dropped(unit)
         self._origin.job_dropped(unit)
@@ -221,20 +242,20 @@ class StopRequests:
             self._proposals.put(exited, lambda _: None)
 
     def _is_ours(self, unit: UnitName) -> bool:
-        """Whether this node stops a unit of its own accord."""
+        """Whether this agent has requested the unit's stop, or must stop it for an expiring lease."""
         return self._view.jobs.is_own_stop(unit) or self._view.must_stop_for_lease(unit)
 
     def _is_user_request(self, unit: UnitName, *, is_first: bool = False) -> bool:
-        """Whether a stop that is not the agent's own comes from a user, not the cluster or a shutdown.
+        """Whether a stop that is not the agent's own comes from a user, not from the cluster or a shutdown.
 
-        ``is_first`` says that the stop had begun before the cluster did anything (``StopOrigin``).
+        ``is_first`` means that the stop began before any action of the cluster (see ``StopOrigin``).
         """
         row = self._view.row(unit)
         if self._view.is_shutting_down or self._view.is_leaving or row.desired is Desired.STOPPED:
             return False
         has_ended_here = not row.grants and row.failure is not None and row.failure.node == self._view.me
         if row.grant_on(self._view.me) is None and not has_ended_here:
-            return False  # it is not this node's to stop
+            return False  # the unit was not placed on this node
         grant = self._view.grant(unit)
         is_moved = grant is not None and grant.is_revoked
         return is_first or not (is_moved or self._start_check.is_stopped_by_a_dependency(unit))
@@ -259,7 +280,7 @@ class StopRequests:
                 self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
             self._exclusive.reset_run(unit)  # also on success: a start may be applied in the same step
 
-        # Always with a revision: a request that was committed in the meantime is newer than this stop.
+        # Always pass the revision, so that the log refuses this stop if a newer request was committed.
         set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)
         self._proposals.put(set_desired, settled, timeout_usec=Usec(86400 * USEC_PER_SEC))
 
@@ -289,7 +310,7 @@ class StopRequests:
             self._barriers.raise_(unit, client)
 
     def gone(self, client: int) -> None:
-        """Note that a hold has disconnected: PID 1 timed out, and stops the unit without its barrier."""
+        """Handle a hold that has timed out and disconnected. PID 1 stops the unit without the barrier."""
         self._committing.pop(client, None)
         self._early.pop(client, None)
         unit = self._barriers.abandon(client)

@@ -1,12 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Detects the stop of an inactive unit whose start is pending on this node (safety rules 6.1 and 6.4).
+"""Detects the stop of an inactive unit whose start is pending on this node (docs/safety.md, 6.1 and 6.4).
 
-Such a unit has no hold, so its stop job makes no request. While the start is pending, the agent keeps the
-unit's pending target active, which is PartOf= the unit. If that target is gone, a user has stopped the unit.
-The next agent can see that too.
+An inactive unit has no active hold, so its stop job causes no call to the agent, and the cluster would start
+the unit later in spite of the stop. While the start is pending, the agent therefore keeps the unit's
+*pending target* active. That target is PartOf= the unit. If it has stopped, a user has stopped the unit. The
+next agent can detect that too.
 
-Law 1: a target's saved state means that it was active, and that no job of the cluster has reached it since.
-Law 2: if that is uncertain, there was no stop: the saved state is removed and the target is started again.
+Two rules keep the cluster's own jobs from being taken for a user's stop:
+
+1. A target has a saved state only if it was active and no job of the cluster has affected it since.
+2. If that is uncertain, the agent assumes that there was no stop. It removes the saved state and starts the
+   target again.
 """
 
 from collections.abc import Iterable, Iterator
@@ -23,7 +27,7 @@ from synod.model.saved_state import SavedPendingTarget
 from synod.model.unit_state import DRAIN, pending_of
 
 WAIT_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""How long a unit that has not run here waits without a target: most starts are over before."""
+"""The delay before the target is started for a unit that has not run here. Most starts end sooner."""
 
 
 class PendingStarts:
@@ -43,7 +47,7 @@ class PendingStarts:
         self._proposals = proposals
         self._saved = saved
         self._start_at: dict[UnitName, Usec] = {}
-        """When units get their targets, the earliest first."""
+        """When the target of each waiting unit will be started, the earliest first."""
         self._starting: dict[UnitName, SavedPendingTarget] = {}
         """Targets that are being started, with the state to save when they are active."""
         self._failed: dict[UnitName, None] = {}
@@ -71,7 +75,7 @@ class PendingStarts:
                 self._reconcile_unit(unit)
 
     def _can_skip(self, unit: UnitName) -> bool:
-        """Whether a unit has no target and gets none now. That is the common case during a start."""
+        """Whether a unit has no target and needs none now. That is the common case during a start."""
         view, target = self._view, pending_of(unit)
         if unit in self._starting or unit in self._barriers.stopped_by or target in view.live_units:
             return False
@@ -92,19 +96,26 @@ class PendingStarts:
             self._follow(unit, self._expected(unit))
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Note that a start job was canceled. The agent may not have seen that job."""
+        """Record that a start job was canceled. The agent may not have observed that job."""
         if self._is_stop_propagated(unit):
             self._forget(unit)
 
     def _is_at_its_gate(self, unit: UnitName) -> bool:
-        """Whether a user's start waits at the gate without a new entry. A cancellation reverts an entry."""
+        """Whether a user's start waits at the gate and has not changed the unit's revision.
+
+        The target is kept in that case. If the start had added an entry, cancel.py would revert it on a
+        stop.
+        """
         view, seen = self._view, self._view.observed(unit)
         is_waiting = seen.is_down and seen.job == "start" and unit not in view.open_gates
         is_same = self._saved.pending_target(unit).revision == view.row(unit).revision
         return is_waiting and is_same and not self._is_stop_propagated(unit)
 
     def _is_stop_propagated(self, unit: UnitName) -> bool:
-        """Whether a stop of the cluster's may reach the target: PID 1 carries it through a start job."""
+        """Whether a stop by the cluster may reach the target.
+
+        PID 1 propagates a stop through an inactive unit if that unit has a start job.
+        """
         view, spec = self._view, self._view.specs.get(unit)
         if spec is None or view.jobs.is_own_stop(unit):
             return True
@@ -125,8 +136,8 @@ class PendingStarts:
     def _expected(self, unit: UnitName) -> SavedPendingTarget:
         """Return the revision and the grant for which a unit waits here, or NO_PENDING_TARGET.
 
-        A node whose lease is expiring may have lost the unit. A stop on this node must not reach it
-        elsewhere.
+        There is no target for a unit that must stop because the lease is expiring. Another node may have
+        taken the unit over, and a stop on this node must not stop it there.
         """
         view = self._view
         if not self._is_untouched(unit) or view.is_shutting_down or view.is_leaving or not view.is_current:
@@ -155,7 +166,8 @@ class PendingStarts:
         elif (
             unit in self._barriers.stopped_by or view.observed(target).is_up
         ) and not self._proposals.proposed_state(unit):
-            # While a proposal is pending the target is forgotten in every pass, and each job causes a pass.
+            # Not while a proposal is pending: every reconcile then forgets the target, and each start job
+            # would cause another reconcile.
             self._start_target(unit, expected)
         else:
             self._start_at.setdefault(unit, Usec(view.now + WAIT_USEC))
@@ -188,14 +200,17 @@ class PendingStarts:
         if self._view.is_exclusive(unit):
             self._user_stops[unit] = False
             self._view.jobs.invalidate(unit)  # a start may have followed
-            self._view.jobs.invalidate(DRAIN)  # a shutdown cancels a start as well (engine.jobs.restart)
+            self._view.jobs.invalidate(DRAIN)  # a shutdown also cancels a start (see restart.py)
         elif self._view.is_current:
             if self._saved.pending_target(unit).revision == self._view.row(unit).revision:
                 self._controllers.per_node.cancel(unit)
             self._forget(unit)
 
     def take_ended(self) -> Iterator[tuple[UnitName, int]]:
-        """Yield, once, each unit that a user has stopped, with its revision. Call finish_stop() for it."""
+        """Yield each unit that a user has stopped, once, with its revision.
+
+        The caller proposes the stop request, and calls finish_stop() when the proposal has ended.
+        """
         view = self._view
         for unit in [unit for unit, is_proposed in self._user_stops.items() if not is_proposed]:
             seen, was = view.observed(unit), self._saved.pending_target(unit)
@@ -210,7 +225,7 @@ class PendingStarts:
                 self.finish_stop(unit)
 
     def finish_stop(self, unit: UnitName) -> None:
-        """Note that a detected stop needs no further action."""
+        """Record that a detected stop needs no further action."""
         del self._user_stops[unit]
         self._forget(unit)
         self._view.outbox.enqueue([unit])

@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Decides when ``synodctl start --wait`` and ``synodctl stop --wait`` are finished.
 
-A stop is finished when the unit is down everywhere, so that its data may be touched. For an exclusive unit,
-the grants and the pre-existing instances show that. For a per-node unit, the states observed in the log do:
-readiness is withdrawn when the stop barrier begins, long before the instance is down.
+A stop is finished when the unit is down on all nodes, so that it is safe to access its data. For an
+exclusive unit, the grants and the pre-existing instances show that. For a per-node unit, the observed states
+in the log show it. Readiness is not suitable, because an export is withdrawn when the stop barrier begins,
+long before the instance is down.
 
 The start of a per-node unit is finished when each node has reported a result. An instance that is inactive
 without a oneshot result may have lacked a dependency, or may have ended while no agent was running. The
-outcome is then unknown, not a failure. The start of a unit that requires it does fail.
+outcome is then reported as unknown, not as a failure. But the start of a unit that requires it does fail.
 """
 
 from typing import Final
@@ -25,7 +26,10 @@ from synod.model.commands import Desired, NodeState
 from synod.model.rows import Row, barred
 
 REPORT_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""Time for the log to show that an instance is up. Its node batches reports for a fifth of this time."""
+"""How long to wait for the log to show that an instance is up.
+
+The instance's node collects its reports for a fifth of this time before it proposes them.
+"""
 
 
 class StopWait:
@@ -90,7 +94,7 @@ class StopWait:
         if is_new and self._view.is_exclusive(command.unit):
             return self._waiters.end(command, ExitStatus.SUCCESS, "")  # it was down in between
         upholders = " or ".join(self._view.state.edges.upheld_by.get(command.unit, ()))
-        is_upheld = upholders and row.revision == command.revision  # by the very entry of the stop
+        is_upheld = upholders and row.revision == command.revision  # the stop's own entry restarted it
         why = f"{upholders} upholds it" if is_upheld else "it was started again"
         return self._waiters.end(
             command, ExitStatus.FAILURE, f"the stop of {command.unit} was canceled: {why}"
@@ -124,7 +128,7 @@ class StartWait:
             self._waiters.end(command, ExitStatus.SUCCESS, "")
 
     def _missing(self, row: Row) -> list[NodeName]:
-        """List the nodes without the instance that is wanted there; none for an exclusive unit."""
+        """List the nodes that lack their instance of a per-node unit; empty for an exclusive unit."""
         if row.spec is None or row.spec.is_exclusive:
             return []
         holders, nodes = self._readiness.holders(row.unit), self._view.state.nodes

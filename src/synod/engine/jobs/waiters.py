@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The table of pending requests, and the status texts and replies that their clients receive.
 
-The decisions are made in engine.jobs.start and engine.jobs.desired_state.
+A client is a gate, an await or synodctl. This module only stores requests and sends texts; start.py,
+desired_state.py and wait.py decide when a request ends.
 """
 
 from typing import Final
@@ -25,7 +26,7 @@ class Waiters:
         self._view = view
         self._resumption = resumption
         self.waiting: Final[dict[int, PendingRequest]] = {}
-        """By client number, in the order of arrival."""
+        """The pending requests by client number, in the order of arrival."""
         self._awaited: dict[UnitName, int] = {}
         """The number of waiting awaits for each provider."""
         self._gated: dict[UnitName, int] = {}
@@ -87,7 +88,10 @@ class Waiters:
         return spec.binds_to if spec.is_exclusive else (*spec.requires, *spec.binds_to)
 
     def gone(self, client: int) -> bool:
-        """Remove a client's request without a reply; return whether it had any. The desired state stays."""
+        """Remove a client's request without a reply, and return whether it had a request.
+
+        The desired state does not change.
+        """
         request = self.waiting.get(client)
         if request is not None:
             self._forget(request)
