@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Adoption: which annotation of a unit counts, and what becomes of copies that ran before it was annotated.
+"""Adoption: which annotation of a unit applies, and how pre-existing instances are treated.
 
-Law 1: a row has one adopted spec. A new one is adopted when every online node that has the unit reports it,
-       or by an administrator's word; until then a node with another one gets no new grant, and the strictest
-       of all reported limits counts. So does that of a node that is not online, while it has a grant.
-Law 2: an annotation alone starts and stops nothing. A copy that ran when its node first annotated the unit
-       is *found*: it counts from the entry that reports it, so that nothing is placed beside it.
-Law 3: found copies are granted in place when no more run than may; else the unit is in conflict: nothing is
-       started or stopped until somebody stops one.
+Law 1: a row has a single adopted spec. A new spec is adopted when every online node that has the unit
+       reports it, or by ``synodctl adopt``. Until then, a node with a different spec gets no new grant, and
+       the lowest reported Instances= applies. The limit of a node that is not online also applies, as long
+       as that node holds a grant.
+Law 2: an annotation alone starts and stops nothing. An instance that was running when its node first
+       annotated the unit is *pre-existing* (``Row.found``). It counts towards Instances= from the entry that
+       reports it, so that no additional instance is placed.
+Law 3: pre-existing instances get grants where they run, if Instances= allows them all. Otherwise the unit is
+       in conflict, and no instance is started or stopped until an administrator stops one.
 
-Source: safety rules 7.1 and 7.2.
+Source: docs/safety.md, 7.1 and 7.2.
 """
 
 from collections.abc import Mapping
@@ -23,17 +25,17 @@ from synod.model.unit_state import DOWN_STATES
 
 Nodes = Mapping[NodeName, NodeRow]
 UNHEARD: Final = "unknown"
-"""In the place of a state: a copy may run on a node that cannot be heard, and no grant accounts for it."""
+"""The observed state of an instance that may run without a grant on a node that cannot report it."""
 _SILENT: Final = (NodeState.LOST, NodeState.LEAVING, NodeState.UNMANAGED)
 
 
 def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: int) -> None:
-    """Note what one node says of a unit."""
+    """Record a node's report of a unit's annotation."""
     if report.spec is None:
         withdraw(row, node, specs)
         row.found.pop(node, None)
         if report.is_running and row.is_per_node:
-            row.found[node] = index  # it counts as soon as another node knows a limit
+            row.found[node] = index  # it counts as soon as another node reports a limit
         return
     before, row.reports[node] = row.reports.get(node), specs.add(report.spec)
     _forget_unless_reported(before, row, specs)
@@ -45,7 +47,7 @@ def take(row: Row, node: NodeName, report: SpecReport, specs: SpecIndex, index: 
 
 
 def withdraw(row: Row, node: NodeName, specs: SpecIndex) -> bool:
-    """Forget what one node said of a unit; return whether it had said anything."""
+    """Drop a node's report of a unit's annotation, and return whether there was a report."""
     before = row.reports.pop(node, None)
     _forget_unless_reported(before, row, specs)
     return before is not None
@@ -57,7 +59,7 @@ def _forget_unless_reported(text: str | None, row: Row, specs: SpecIndex) -> Non
 
 
 def readopt(row: Row, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> bool:
-    """Adopt what every node that counts reports; return whether the spec changed."""
+    """Adopt the spec that all online nodes report, if they agree. Return whether the spec changed."""
     voices = [text for node, text in row.reports.items() if nodes[node].state is NodeState.ONLINE]
     if len(dict.fromkeys(voices)) != 1 or (row.spec is not None and specs.is_same(voices[0], row.spec)):
         return False
@@ -68,19 +70,21 @@ def readopt(row: Row, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) 
 
 
 def _is_limited_by_the_silent(row: Row, wanted: int | None, nodes: Nodes, specs: SpecIndex) -> bool:
-    """Whether a node that is not online may run a copy, and knows that fewer than ``wanted`` are allowed."""
+    """Whether a grant holder that is not online has an annotation with a lower limit than ``wanted``."""
     silent = [grant.node for grant in row.grants.values() if nodes[grant.node].state in _SILENT]
     limits = [specs.get(row.reports[node]).instances for node in silent if node in row.reports]
     return any(most is not None and (wanted is None or most < wanted) for most in limits)
 
 
 def replace(row: Row, text: str, nodes: Nodes, specs: SpecIndex, edges: Edges, index: int) -> None:
-    """Let the spec of a digest count from now on.
+    """Adopt the spec with the digest ``text``.
 
-    What ran under Instances=all has no grants: where the number is limited now, its copies are found, and
-    those that nobody can hear of count as such. In the other direction grants have no meaning any more; that
-    they allowed a copy is remembered. Where the annotation is gone a copy counts as found: nothing else
-    would make its node tell of its end.
+    If a per-node unit becomes exclusive, its instances have no grants. They become pre-existing instances,
+    including those that may run on nodes which are not online.
+
+    If an exclusive unit becomes per-node, its grants are dropped, but the row records that their instances
+    may be running. On a node that no longer has the annotation, the instance becomes pre-existing. Otherwise
+    that node would not report the instance's end.
     """
     old, spec = row.spec, specs.get(text)
     edges.replace(old, spec)
@@ -88,18 +92,18 @@ def replace(row: Row, text: str, nodes: Nodes, specs: SpecIndex, edges: Edges, i
     if not spec.is_exclusive:
         for node in [grant.node for grant in row.grants.values()]:
             if nodes[node].state in _SILENT and row.observed.get(node, "inactive") in DOWN_STATES:
-                row.observed[node] = UNHEARD  # it was given a start, and may not have told of it
+                row.observed[node] = UNHEARD  # it may have started without reporting that
         copies = {grant.node: index for grant in row.grants.values()} | row.found
         row.grants, row.found = {}, {node: at for node, at in copies.items() if node not in row.reports}
     elif old is not None and not old.is_exclusive:
-        # Also where the annotation is gone: the copy that was granted before that ran on.
+        # Include nodes that no longer have the annotation: an instance started earlier keeps running.
         known = dict.fromkeys((*row.reports, *row.observed))
         running = [node for node in known if _may_be_running(row, node, nodes, specs)]
         row.found = {node: index for node in running if row.grant_on(node) is None} | row.found
 
 
 def _may_be_running(row: Row, node: NodeName, nodes: Nodes, specs: SpecIndex) -> bool:
-    """Whether a copy may run where nobody knew of a limit: who cannot be heard may have started one."""
+    """Whether a formerly per-node unit may run on a node. A node that is not online may have started it."""
     is_silent = nodes[node].state in _SILENT and is_per_node(row, node, specs)
     return row.observed.get(node, "inactive") not in DOWN_STATES or is_silent
 
@@ -111,7 +115,7 @@ def is_per_node(row: Row, node: NodeName, specs: SpecIndex) -> bool:
 
 
 def differing(row: Row, specs: SpecIndex) -> list[NodeName]:
-    """List the nodes whose annotation is not the adopted one, by name."""
+    """List the nodes whose annotation differs from the adopted annotation, sorted by name."""
     spec = row.spec
     if spec is None:
         return []
@@ -119,7 +123,7 @@ def differing(row: Row, specs: SpecIndex) -> list[NodeName]:
 
 
 def limit(row: Row, nodes: Nodes, specs: SpecIndex) -> int | None:
-    """Return the least number of copies that the adopted spec or an online node allows; None: any."""
+    """Return the lowest Instances= of the adopted spec and of the online nodes; None for no limit."""
     said = [row.spec.instances] if row.spec is not None else []
     said += [specs.get(text).instances for node, text in row.reports.items()
              if nodes[node].state is NodeState.ONLINE]  # fmt: skip
@@ -127,7 +131,7 @@ def limit(row: Row, nodes: Nodes, specs: SpecIndex) -> int | None:
 
 
 def claims(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
-    """List the nodes whose found copies are to be granted in place, by name; none when that is too many."""
+    """List the nodes whose pre-existing instances should get grants, sorted; none if too many run."""
     most = limit(row, nodes, specs)
     if row.spec is None or not row.spec.is_exclusive or most is None or _is_unwanted(row):
         return []
@@ -138,7 +142,7 @@ def claims(row: Row, nodes: Nodes, specs: SpecIndex) -> list[NodeName]:
 
 
 def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
-    """Say why nothing may be started or stopped, and what to do about it; empty when all is well."""
+    """Describe the conflict that blocks starts and stops of a unit, and how to resolve it; "" if none."""
     most = limit(row, nodes, specs)
     if row.spec is None or not row.spec.is_exclusive or most is None or _is_unwanted(row):
         return ""
@@ -146,7 +150,7 @@ def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
     where = f"{row.unit} runs on {', '.join(copies)}"
     if row.found and len(copies) > most:
         what = f"conflict: {where}, Instances={most}: nothing is started or stopped until this is resolved"
-        # On a node that holds a grant a stop would mean all of them.
+        # Do not suggest a node that holds a grant: a stop there would stop all instances.
         left = most - len(row.counted)
         stop_survivors = f" all but {left} of" if left > 0 else ""
         return f"{what}; run 'systemctl stop {row.unit}' on{stop_survivors} {', '.join(sorted(row.found))}"
@@ -160,7 +164,7 @@ def conflict(row: Row, nodes: Nodes, specs: SpecIndex) -> str:
 
 
 def _is_unwanted(row: Row) -> bool:
-    """Whether somebody said "stop" after the copies were found: then they are stopped like any other."""
+    """Whether a stop request is newer than all pre-existing instances, which then stop like any others."""
     is_later = all(row.revision > index for index in row.found.values())
     return row.desired is Desired.STOPPED and is_later
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Node attributes, the conditions (Where=) and preferences (Prefer=) on them, and cluster properties.
 
-Defines when a condition holds and what a score is; knows neither nodes nor file syntax. Scores are integers
-within +-1000000, whose bounds mean "always" and "never", as in Pacemaker.
+This module evaluates conditions and scores. It depends on neither the node rows nor the file syntax. Scores
+are integers within +-1000000, whose bounds mean "always" and "never", as in Pacemaker.
 
 Cluster properties are settings that apply to all units. The log stores any value, because nodes of different
 versions must apply an entry identically; a node validates a property only when it uses it.
@@ -16,33 +16,33 @@ from enum import StrEnum
 from typing import Final
 
 INFINITY: Final = 1_000_000
-"""The score of what must be; its negative, of what must not be."""
+"""The score that means "always". Its negative means "never"."""
 
 NAME: Final = "name"
 ROLE: Final = "role"
 BUILT_IN: Final = (NAME, ROLE)
-"""Attributes that every node has and that nobody can set."""
+"""The attributes that every node has and that cannot be set."""
 
 MEASURE: Final = "@"
-"""In the place of a preferred value: the attribute is not compared, it is a number of points."""
+"""As the value of a Preference: the attribute is not compared, but used as a number of points."""
 
 ATTRIBUTES_MAX: Final = 256
-"""Attributes that one node may have."""
+"""The maximum number of attributes of a node."""
 
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_.-]{0,62}")
 _VALUE = re.compile(r"[A-Za-z0-9_.:/+@~-]{1,128}")
 _NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,9})?")
 STRATEGY: Final = "Strategy"
-"""How units are distributed over nodes that would all do; the words are Pacemaker's."""
+"""The property that selects how units are distributed over equally suitable nodes, as in Pacemaker."""
 
 PROPERTIES: Final[Mapping[str, tuple[str, ...]]] = {
     STRATEGY: ("utilization", "minimal", "balanced", "default"),
 }
-"""Name -> what it can be; the first is what it is as long as nobody says otherwise."""
+"""The allowed values of each cluster property. The first value is the default."""
 
 
 class Operator(StrEnum):
-    """How a condition compares."""
+    """The comparison operator of a condition."""
 
     EQUAL = "="
     UNEQUAL = "!="
@@ -74,10 +74,10 @@ def is_number(text: str) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Condition:
-    """What a node's attribute has to be.
+    """A condition on an attribute of a node (Where=).
 
     Raises:
-        ValueError: the name or the value is none, or a number is needed.
+        ValueError: the name or the value is invalid, or a numeric operator has a non-numeric value.
     """
 
     attribute: str
@@ -90,13 +90,13 @@ class Condition:
             raise ValueError(f"'{self.operator}' compares numbers, and '{self.value}' is not a number")
 
     def __str__(self) -> str:
-        """Write it as Where= does."""
+        """Format the condition as in Where=."""
         return f"{self.attribute}{self.operator}{self.value}"
 
     def holds(self, found: str | None) -> bool:
-        """Return whether it holds for a value; None stands for an attribute that the node does not have.
+        """Return whether the condition holds for a value. None means that the node lacks the attribute.
 
-        Without a value only ``!=`` holds. What is no number is neither less nor greater.
+        For a missing attribute only ``!=`` holds. Numeric comparisons are false for a non-numeric value.
         """
         if self.operator is Operator.EQUAL:
             return found == self.value
@@ -118,12 +118,13 @@ class Condition:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Preference:
-    """Points for nodes whose attribute is as it says; a single node is preferred by its ``name``.
+    """Points for the nodes whose attribute meets a condition (Prefer=).
 
-    With MEASURE for a value it is the attribute that says how many: as a number, times ``score``.
+    A single node is preferred by its attribute ``name``. If ``value`` is MEASURE, a node's points are the
+    numeric value of its attribute times ``score``.
 
     Raises:
-        ValueError: the name or the value is none, or the score is out of its range.
+        ValueError: the name or the value is invalid, or the score is out of range.
     """
 
     attribute: str
@@ -132,7 +133,7 @@ class Preference:
     operator: Operator = Operator.EQUAL
 
     def __post_init__(self) -> None:
-        _ = self.condition  # which checks itself
+        _ = self.condition  # the constructor validates the fields
         check_score(self.score)
         if self.is_measure and self.attribute in BUILT_IN:
             raise ValueError(f"the attribute '{self.attribute}' is built in and is not a number")
@@ -141,26 +142,26 @@ class Preference:
 
     @property
     def is_measure(self) -> bool:
-        """Whether the attribute says how many points a node has, and is not compared."""
+        """Whether the attribute's value gives the number of points, instead of being compared."""
         return self.value == MEASURE
 
     @property
     def condition(self) -> Condition:
-        """What has to hold for a node that gets the points."""
+        """The condition that a node must meet to get the points."""
         return Condition(attribute=self.attribute, operator=self.operator, value=self.value)
 
     @property
     def term(self) -> str:
-        """What is preferred, as Prefer= writes it."""
+        """The preference without its score, formatted as in Prefer=."""
         if self.is_measure:
             return f"@{self.attribute}"
         is_node = self.attribute == NAME and self.operator is Operator.EQUAL
         return self.value if is_node else f"{self.attribute}{self.operator}{self.value}"
 
     def points(self, found: str | None) -> int | None:
-        """Return the points for a node's value; None if it is not one that is preferred.
+        """Return the points for a node's attribute value; None if the value does not meet the condition.
 
-        However large a measure is, it never means "always" or "never". What is no number is 0.
+        A measure is clamped, so that it never means "always" or "never". A non-numeric measure is 0.
         """
         if not self.is_measure:
             is_so = found == self.value if self.operator is Operator.EQUAL else self.condition.holds(found)
@@ -169,18 +170,18 @@ class Preference:
         return max(1 - INFINITY, min(INFINITY - 1, int(number * self.score)))
 
     def __str__(self) -> str:
-        """Write it as Prefer= does."""
+        """Format the preference as in Prefer=."""
         return f"{self.term}:{format_score(self.score)}"
 
 
 def check_score(score: int) -> None:
-    """Raise ValueError for what is beyond infinity."""
+    """Raise ValueError if a score is not within +-INFINITY."""
     if not -INFINITY <= score <= INFINITY:
         raise ValueError(f"the score {score} is not within -{INFINITY}..{INFINITY}")
 
 
 def format_score(score: int) -> str:
-    """Write a score, its ends as words."""
+    """Format a score, with "INFINITY" and "-INFINITY" for the bounds."""
     if abs(score) >= INFINITY:
         return "INFINITY" if score > 0 else "-INFINITY"
     return str(score)
@@ -194,13 +195,13 @@ def _check(attribute: str, value: str) -> None:
 
 
 def value_of(said: Mapping[str, str], name: str) -> str:
-    """Return what a property is, by what was said; a word of a later version counts as none."""
+    """Return the value of a property. An unset value, or one from a later version, gives the default."""
     words = PROPERTIES[name]
     return said[name] if said.get(name) in words else words[0]
 
 
 def check_property(name: str, value: str) -> None:
-    """Raise ValueError for a property that there is not, or one that cannot be so; empty means reset."""
+    """Raise ValueError for an unknown property or an invalid value. An empty value is a valid reset."""
     if name not in PROPERTIES:
         raise ValueError(f"'{name[:80]}' is not a cluster property; use one of: {', '.join(PROPERTIES)}")
     if value and value not in PROPERTIES[name]:

@@ -14,30 +14,30 @@ from synod.base.ids import Epoch, NodeName, UnitName
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
-"""Largest encoded command: a report of a few thousand units fits, a runaway peer does not."""
+"""The maximum size of an encoded command: enough for a few thousand units, but a limit for a faulty peer."""
 
 
 class Desired(StrEnum):
-    """What the administrators want of a unit, cluster-wide."""
+    """The desired state of a unit in the whole cluster."""
 
     STARTED = "started"
     STOPPED = "stopped"
 
 
 class NodeState(StrEnum):
-    """A node as list-nodes shows it."""
+    """The state of a node, as ``synodctl list-nodes`` shows it."""
 
     ONLINE = "online"
     LOST = "lost"
     FENCED = "fenced"
-    """It is proved that nothing of its incarnation runs any more."""
+    """The log has proof that the node's incarnation no longer runs any exclusive unit."""
     LEAVING = "leaving"
     LEFT = "left"
     UNMANAGED = "unmanaged"
 
 
 class RequestedRole(StrEnum):
-    """What ``join --role`` asked for."""
+    """The role that ``synodctl join --role`` requested."""
 
     AUTOMATIC = "automatic"
     VOTER = "voter"
@@ -46,7 +46,7 @@ class RequestedRole(StrEnum):
 
 
 class StopReason(StrEnum):
-    """How a unit came to be down on the node that held its grant."""
+    """Why a unit is down on the node that held its grant."""
 
     STOPPED = "stopped"
     FAILED = "failed"
@@ -56,7 +56,7 @@ class StopReason(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InitCluster:
-    """The first entry: the cluster and its first node."""
+    """The first entry of the log, which names the cluster and its first node."""
 
     cluster: str
     cluster_id: str
@@ -76,7 +76,7 @@ class AddToken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Join:
-    """A new node spends a token."""
+    """Adds a node to the cluster, and consumes its join token."""
 
     token: str
     secret_hash: bytes
@@ -89,26 +89,29 @@ class Join:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetNode:
-    """A node's state; ``boot`` is its incarnation, empty when a peer reports it."""
+    """Sets a node's state. ``boot`` is the node's incarnation, or empty if a peer sends the command."""
 
     node: NodeName
     state: NodeState
     boot: str = ""
     has_watchdog: bool | None = None
-    """Whether the node resets itself when it cannot renew its lease, which bounds the takeover time (safety
-    section 3). None leaves the value unchanged; a new incarnation has a watchdog until it reports otherwise.
+    """Whether the node resets itself when it cannot renew its lease.
+
+    That reset bounds the takeover time (docs/safety.md, section 3). None leaves the value unchanged. A new
+    incarnation has a watchdog until it reports otherwise.
     """
     since: int | None = None
-    """Take effect only while this entry is the latest about the node's state: a delayed command must not
-    take effect after the node's departure.
+    """Apply the command only if the entry with this index is still the latest about the node's state.
+
+    A delayed command must not take effect after the node's departure.
     """
     lease_usec: int = 0
-    """How long a lease the node asks for (LeaseSec=); see NodeRow."""
+    """The length of the lease that the node requests (LeaseSec=); see ``NodeRow.lease_usec``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DrainNode:
-    """Whether units are to be kept off a node by an administrator's word."""
+    """Drains or undrains a node at an administrator's request."""
 
     node: NodeName
     is_drained: bool
@@ -116,24 +119,24 @@ class DrainNode:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoveNode:
-    """Forget a node that has left: its certificate is accepted no more."""
+    """Removes a node that has left or is fenced. Its certificate is no longer accepted."""
 
     node: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecReport:
-    """One unit as one node annotates it; no spec when the node has it no more."""
+    """A node's annotation of a unit. ``spec`` is None if the node no longer has the annotation."""
 
     unit: UnitName
     spec: UnitSpec | None
     is_running: bool = False
-    """Whether a copy runs on the node: it counts if no grant accounts for it when this is applied."""
+    """Whether the unit runs on the node. Without a grant there, it is a pre-existing instance."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportSpecs:
-    """What changed in a node's annotations; ``is_complete`` replaces all that it reported before."""
+    """Changes to a node's annotations. With ``is_complete``, it replaces the node's earlier reports."""
 
     node: NodeName
     reports: tuple[SpecReport, ...]
@@ -142,7 +145,7 @@ class ReportSpecs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AdoptSpec:
-    """Take the spec that one node reports, whatever the others say."""
+    """Adopts the spec that ``node`` reports, even if other nodes report a different spec."""
 
     unit: UnitName
     node: NodeName
@@ -150,38 +153,38 @@ class AdoptSpec:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewGrant:
-    """One instance of a unit may run on one node; the epoch is the index of the entry that says so."""
+    """Allows an instance of a unit to run on a node. The index of the entry becomes the grant's epoch."""
 
     unit: UnitName
     instance: int
     node: NodeName
     in_place: bool = False
-    """It runs there already, since before it was annotated; void when it does not any more."""
+    """Whether the grant is for a pre-existing instance. It is void if that instance has stopped since."""
     relieves: int | None = None
-    """The instance that leaves its node as soon as this one is up (MoveMode=start-first)."""
+    """The instance that stops as soon as the new instance is up (MoveMode=start-first)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetDesired:
-    """What an administrator wants of a unit.
+    """Sets the desired state of a unit.
 
-    A start reaches the units that it requires, wants or binds to as well, as a start job does in PID 1.
+    Like a start job in PID 1, a start also applies to the units that the unit requires, wants or binds to.
     """
 
     unit: UnitName
     desired: Desired
     node: NodeName
-    """Where it was said."""
+    """The node on which the request was made."""
     revision: int | None = None
-    """Take effect only if the row still has this revision; for a request that was not committed in time."""
+    """Apply the command only if the unit still has this revision, since the commit may come late."""
     only_if_absent: bool = False
     """A start at boot sets the desired state only if the unit has none yet."""
     only_if_unneeded: bool = False
-    """Nobody has said it: the leader sees that nothing needs a unit with StopWhenUnneeded=."""
+    """Stop the unit only if no unit needs it. The leader sets this for StopWhenUnneeded=."""
     is_canceled: bool = False
-    """A start was called off before the unit had begun: nothing goes down with it."""
+    """The request cancels a start before the unit began to run, so no other unit stops with it."""
     grants: tuple[NewGrant, ...] = ()
-    """The plan that follows from a start, made in advance; void unless ``applied`` is the entry before."""
+    """The grants for a start, planned in advance. They are void unless ``applied`` is the previous entry."""
     applied: int | None = None
 
 
@@ -195,7 +198,7 @@ class MoveUnit:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Revocation:
-    """The holder is to stop the unit and give the grant back."""
+    """Tells the holder of a grant to stop the unit and release the grant."""
 
     unit: UnitName
     instance: int
@@ -204,7 +207,7 @@ class Revocation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """The leader's decisions, void unless the state still has the revision they were computed from."""
+    """The leader's placement decisions. The plan is refused unless the state still has ``revision``."""
 
     revision: int
     grants: tuple[NewGrant, ...]
@@ -213,7 +216,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Release:
-    """The holder's proof of a clean stop: the grant is free."""
+    """The holder's proof that the unit has stopped cleanly, which ends the grant."""
 
     unit: UnitName
     node: NodeName
@@ -221,52 +224,52 @@ class Release:
     ending: StopReason
     reason: str = ""
     was_up: bool = False
-    """Whether it was active under this grant, or did its work: only that is recovered when it fails."""
+    """Whether the unit was active under this grant, or ran to completion. Recovery requires that."""
     was_skipped: bool = False
-    """Whether it never ran, by a condition of its own: that is no success."""
+    """Whether the unit never ran, because its own condition failed. That is not a success."""
     has_worked: bool = False
-    """Whether it did its work without ever being active, as a oneshot does."""
+    """Whether the unit ran to completion without ever being active, as a oneshot does."""
     is_unclean: bool = False
-    """Whether its stop has left it failed, as a program does that exits with 143: that is no success."""
+    """Whether the stop left the unit failed, for example with exit status 143. That is not a success."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OneshotResult:
-    """A start of an instance of what runs everywhere that went well, and after which it is not active."""
+    """A successful start of a per-node unit's instance, after which the instance is not active."""
 
     revision: int
-    """Of the word for which it was made."""
+    """The revision of the start request that caused the start."""
     was_skipped: bool
-    """Whether a condition of the unit's own did not hold; else it has done its work."""
+    """True if the unit's own condition failed; False if the unit ran to completion."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Observation:
-    """ActiveState of one unit, or the SubState auto-restart."""
+    """The ActiveState of a unit on a node, or the SubState auto-restart."""
 
     unit: UnitName
     active: str
     is_stopped: bool = False
-    """Whether a stop job has taken down an instance of what runs everywhere, which is no word in the log.
+    """Whether a stop job has stopped an instance of a per-node unit, which is not a stop request in the log.
 
-    Of one that is still up: that it has such a job, for whatever reason.
+    For an instance that is still up: whether it has a stop job, for whatever reason.
     """
     oneshot_result: OneshotResult | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Observe:
-    """What changed on a node, reported after the fact; no grant hangs on it."""
+    """Reports changes of unit states on a node after they happened. It is not a proof that ends a grant."""
 
     node: NodeName
     observations: tuple[Observation, ...]
     applied: int | None = None
-    """Up to which entry the node knew the log then; a report may wait long for a majority."""
+    """The last entry that the node had applied when it reported. The commit may come much later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
-    """An order or a proof that could not be kept, for history and status."""
+    """Reports a problem to administrators, such as a violated stop order. History and status show it."""
 
     node: NodeName
     unit: UnitName
@@ -274,19 +277,19 @@ class Alarm:
 
 
 class Proof(StrEnum):
-    """What shows that nothing of a node's incarnation runs any more (safety section 1)."""
+    """The kind of proof that a node's incarnation has ended (docs/safety.md, section 1)."""
 
     DEVICE = "device"
-    """A fence device confirmed it."""
+    """A fence device confirmed that the node is off."""
     LEASE = "lease"
     """The node's lease has expired, so its watchdog has reset it."""
     OPERATOR = "operator"
-    """An administrator gave their word."""
+    """An administrator ran ``synodctl confirm-off``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fenced:
-    """Proof that an incarnation of a node is gone: its grants are void, and it may not come back."""
+    """Proof that an incarnation of a node has ended. Its grants are void, and it cannot register again."""
 
     node: NodeName
     boot: str
@@ -294,12 +297,16 @@ class Fenced:
     by: NodeName
     text: str = ""
     since: int = 0
-    """Of a lease: the entry that called the node lost. A node that has been back since has a new lease."""
+    """The index of the entry that declared the node lost, or that last set its state.
+
+    A proof by lease or by an administrator is refused if the node's state has been set again since. A node
+    that has returned in between has a new lease.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportDevices:
-    """Which nodes the sender could fence."""
+    """Reports the nodes that ``node`` can fence."""
 
     node: NodeName
     targets: tuple[NodeName, ...]
@@ -307,7 +314,7 @@ class ReportDevices:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetAttribute:
-    """A node's attribute, as an administrator says; an empty value takes it away."""
+    """Sets an attribute of a node at an administrator's request. An empty value removes the attribute."""
 
     node: NodeName
     name: str
@@ -316,17 +323,17 @@ class SetAttribute:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForgetFailures:
-    """A unit's failures on a node are too old to count (FailureExpireSec=), by the leader's clock."""
+    """Clears a unit's fail count on a node, because FailureExpireSec= has passed on the leader's clock."""
 
     unit: UnitName
     node: NodeName
     count: int
-    """How many there were when the time was up; void if another one came meanwhile."""
+    """The fail count when it expired. The command is refused if the count has changed since."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GiveUpWaiting:
-    """A unit has waited long enough for a node that was shut down, by the leader's clock."""
+    """Ends a unit's wait for a node that was shut down, because it timed out on the leader's clock."""
 
     unit: UnitName
     node: NodeName
@@ -334,15 +341,15 @@ class GiveUpWaiting:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CloseLog:
-    """This log ends here, and the cluster goes on in another one, which begins with the state of now."""
+    """Ends this log. The cluster continues in a new log, which begins with the current state."""
 
     successor: str
-    """Who keeps that one, as in synod.conf(5)."""
+    """The backend of the new log: a value of Log= in synod.conf(5)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StartLock:
-    """A unit is about to start, or its start is over; others must not start meanwhile (Serialize=)."""
+    """Takes a unit's start lock before its start, or releases the lock afterwards (Serialize=)."""
 
     unit: UnitName
     node: NodeName
@@ -352,9 +359,10 @@ class StartLock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitExited:
-    """A unit went down and keeps its grant: it is restarted, or waits for the one it went down with.
+    """Reports an exit after which the unit keeps its grant.
 
-    Or, with the epoch 0, an instance that needs none. Told only of units with OnFailure= or OnSuccess=.
+    The unit is being restarted, or waits for the unit that it stopped with. Epoch 0 stands for an instance
+    of a per-node unit. The command is only sent for units with OnFailure= or OnSuccess=.
     """
 
     unit: UnitName
@@ -364,35 +372,36 @@ class UnitExited:
 
 
 class TicketVerb(StrEnum):
-    """What is said of a ticket; the words are Pacemaker's."""
+    """An operation on a ticket. The names are Pacemaker's."""
 
     GRANT = "grant"
     REVOKE = "revoke"
     STANDBY = "standby"
-    """Do as if it was revoked, without giving it away."""
+    """Treat the ticket as revoked, although the cluster keeps it."""
     ACTIVATE = "activate"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetTicket:
-    """A word about a ticket, by an administrator or by a tool that deals in them."""
+    """Changes a ticket at the request of an administrator or a ticket manager."""
 
     ticket: str
     verb: TicketVerb
     at_usec: int
-    """When it was said, since 1970, by the clock of the node on which it was: for people only."""
+    """The time of the request in microseconds since 1970, on the requesting node's clock. For display only.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
-    """Whether all units are left to administrators for a while, as with Manage=no."""
+    """Pauses or resumes the cluster. During a pause, all units are treated as if they had Manage=no."""
 
     is_paused: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetProperty:
-    """A property of the whole cluster, as an administrator says; an empty value resets it."""
+    """Sets a cluster property at an administrator's request. An empty value resets the property."""
 
     name: str
     value: str
@@ -400,7 +409,7 @@ class SetProperty:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoOp:
-    """Changes nothing: who sees it applied has applied all that was committed when it was proposed."""
+    """Changes nothing. A node that applies it has applied every entry committed before it was proposed."""
 
 
 Command = (
@@ -473,12 +482,12 @@ COMMANDS: Final = Codec(
 
 
 def encode_command(command: Command) -> bytes:
-    """Turn a command into the payload of a log entry."""
+    """Encode a command as the payload of a log entry."""
     return COMMANDS.encode(command)
 
 
 def decode_command(payload: bytes) -> Command:
-    """Read the payload of a log entry; raise MalformedError when it is none."""
+    """Decode the payload of a log entry. Raises MalformedError if the payload is not a command."""
     command = COMMANDS.decode(payload)
     if not isinstance(command, Command):
         raise MalformedError(f"a {type(command).__name__} is not a command, only a part of a command")

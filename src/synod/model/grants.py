@@ -1,15 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Grants and start locks in the replicated state.
 
-A plan gives and revokes grants, and a grant is void once its node's incarnation has ended. This module takes
+A plan makes and revokes grants, and a grant is void once its node's incarnation has ended. This module makes
 no decision of its own; see the laws in ``state``.
 
 Units that must not start at the same time (Serialize=) take a start lock in the log, one after the other.
 
-Law 1: a start lock belongs to a grant. It ends when its holder releases it, or with the grant, without which
-       nothing starts.
+Law 1: a start lock belongs to a grant. It ends when its holder releases it, or when the grant ends, because
+       the unit cannot start without the grant.
 Law 2: a unit cannot take the lock while another unit holds one and either names the other in Serialize=.
-Law 3: instances of one unit do not wait for each other: a member of a quorum is not ready without a second.
+Law 3: instances of the same unit do not wait for each other, because a member of a quorum-based service does
+       not become ready without a second member.
 """
 
 from collections.abc import Iterable, Mapping
@@ -36,7 +37,7 @@ from synod.model.unit_state import DOWN_STATES, UP_STATES
 
 
 def carry_out(rows: Mapping[UnitName, Row], plan: Plan, index: int) -> tuple[UnitName, ...]:
-    """Take grants back and give new ones; return the units concerned."""
+    """Apply a plan: revoke grants and add new grants. Return the affected units."""
     units: dict[UnitName, None] = {}
     for revoke in plan.revokes:
         row = rows[revoke.unit]
@@ -48,11 +49,11 @@ def carry_out(rows: Mapping[UnitName, Row], plan: Plan, index: int) -> tuple[Uni
 
 
 def give(rows: Mapping[UnitName, Row], orders: Iterable[NewGrant], index: int) -> tuple[UnitName, ...]:
-    """Give new grants; return the units concerned."""
+    """Add new grants, and return the affected units."""
     units: dict[UnitName, None] = {}
     for order in orders:
         row = rows[order.unit]
-        is_void = order.in_place and order.node not in row.found  # it has stopped meanwhile
+        is_void = order.in_place and order.node not in row.found  # the instance has stopped since
         if order.instance not in row.grants and not is_void:
             row.grant(order, index)
             units[order.unit] = None
@@ -60,7 +61,7 @@ def give(rows: Mapping[UnitName, Row], orders: Iterable[NewGrant], index: int) -
 
 
 def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
-    """Take a grant that its node gives back."""
+    """End a grant that its holder has released."""
     row.lose(grant, command.ending, command.reason)
     row.observed[node.name] = "failed" if command.ending is StopReason.FAILED else "inactive"
     row.has_been_up = row.has_been_up or command.was_up
@@ -71,16 +72,21 @@ def release(row: Row, grant: Grant, node: NodeRow, command: Release) -> None:
 
 
 def _was_heard(node: NodeRow, row: Row) -> bool:
-    """Whether a node was there since the last word on a unit: else its barrier may have reached nobody."""
+    """Whether a node is not lost, and has kept its state since the unit's last request.
+
+    Otherwise the node's barrier may not have reached the other nodes.
+    """
     return node.state is not NodeState.LOST and node.since < row.revision
 
 
 def void(
     rows: Mapping[UnitName, Row], node: NodeName, specs: SpecIndex, *, lost_at: int | None = None
 ) -> list[UnitName]:
-    """Take what a node had, unless it was lost at an index and may run on what needed no lease.
+    """End a node's grants, drop its unit states, and return the affected units.
 
-    That is what is free there or has lost its annotation while it was, and what it has told of since.
+    ``lost_at`` is the index at which the node was lost, if the node may still run units that need no lease.
+    Those are its per-node units, including units that lost their annotation there while per-node, and the
+    pre-existing instances that it reported after that index. Their state becomes UNHEARD.
     """
     units = []
     for unit, row in rows.items():
@@ -88,12 +94,13 @@ def void(
         if grant is not None:
             row.lose(grant, StopReason.FAILED, "the node went down")
             units.append(unit)
-        row.fail_counts.pop(node, None)  # another incarnation is another try
+        row.fail_counts.pop(node, None)  # a new incarnation gets a new chance
         is_free = adoption.is_per_node(row, node, specs) or (node in row.found and node not in row.reports)
         if lost_at is not None and (is_free or row.found.get(node, 0) > lost_at):
             row.observed[node] = adoption.UNHEARD
             continue
-        was_in_the_way = row.observed.pop(node, "inactive") not in DOWN_STATES  # for example, of a conflict
+        # It may have blocked another unit, for example by Conflicts=.
+        was_in_the_way = row.observed.pop(node, "inactive") not in DOWN_STATES
         if row.found.pop(node, None) is not None or (was_in_the_way and grant is None):
             units.append(unit)
     return units
@@ -105,17 +112,18 @@ def observe(
     transaction: Transaction,
     command: Observe,
 ) -> tuple[UnitName, ...]:
-    """Note what runs on a node, on which no grant hangs; return the units concerned."""
+    """Record the unit states that a node reports, and return the affected units. No grant changes."""
     for observation in command.observations:
         row = rows.get(observation.unit)
         if row is not None:
             _note(row, nodes, transaction, command, observation)
             _count_oneshot_results(row, nodes)
-            # Who did not know yet that its copy counts may have started it again since, and reports anew.
+            # Ignore a stop that was reported before the node knew of its pre-existing instance's entry. The
+            # node may have started the unit again since, and will report again.
             is_early = command.applied is not None and command.applied < row.found.get(command.node, 0)
             if observation.active in DOWN_STATES and not is_early:
                 row.found.pop(command.node, None)
-            # Without a proof of its own: the agent that saw it may be gone before it can give one.
+            # Do not wait for Release.was_up: the agent that saw the unit up may exit before it sends that.
             is_granted = row.grant_on(command.node) is not None
             row.has_been_up = row.has_been_up or (is_granted and observation.active in UP_STATES)
     return tuple(dict.fromkeys((*(one.unit for one in command.observations), *transaction.touched)))
@@ -128,21 +136,25 @@ def _note(
     command: Observe,
     observation: Observation,
 ) -> None:
-    """Of what runs everywhere, the end of the last instance and the start of the first count as words."""
+    """Record an observation.
+
+    For a per-node unit, the start of the first instance and the end of the last instance affect other units
+    as a start or stop request would.
+    """
     node, was_up, was_gone = command.node, row.is_seen_up, row.is_seen_gone
     if observation.oneshot_result is not None:
         row.oneshot_results[node] = observation.oneshot_result
     elif node not in row.observed or observation.active in UP_STATES or observation.active == "failed":
-        row.oneshot_results.pop(node, None)  # not for "inactive": a new agent knows no more than that
+        row.oneshot_results.pop(node, None)  # not for "inactive", which is all that a restarted agent knows
     row.observed[node] = observation.active
     if not row.is_per_node:
         if row.is_seen_up and not was_up:
             transaction.serves(row)
         return
-    # That an instance is up which is about to be stopped must not release what that stop holds.
+    # An instance that is up but about to be stopped must not release the units that this stop keeps down.
     is_behind = command.applied is not None and command.applied < row.revision
     is_going = observation.is_stopped or (is_behind and row.desired is Desired.STOPPED)
-    is_known = node in row.stopping  # what that stop has held may have been started since
+    is_known = node in row.stopping  # the units that this stop kept down may have been started since
     is_orderly = observation.active != "failed" and node in nodes and _was_heard(nodes[node], row)
     if is_known and not is_orderly:
         transaction.vanished(row)
@@ -152,13 +164,14 @@ def _note(
     elif was_up and not row.is_seen_up and observation.is_stopped and not is_known:
         transaction.mark_stopped_with(row)
     if row.is_seen_gone and not was_gone:
-        transaction.propagate_failure(row, was_up=was_up)  # nobody but an administrator starts it again
+        transaction.propagate_failure(row, was_up=was_up)  # only an administrator starts the unit again
 
 
 def _count_oneshot_results(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
-    """One instance that has done its work is enough, as one that is up would be; skipped must be all.
+    """Set ``done_for`` if an instance ran to completion, or if all expected instances were skipped.
 
-    A condition may be there to choose the nodes on which a service runs.
+    A single completed instance is enough, like a single instance that is up. A single skipped instance is
+    not, because a condition may serve to select the nodes on which a service runs.
     """
     spec, done = row.spec, [node for node in row.oneshot_results if row.is_done_on(node)]
     row.done_for = None
@@ -169,23 +182,23 @@ def _count_oneshot_results(row: Row, nodes: Mapping[NodeName, NodeRow]) -> None:
 
 
 def start_lock_holder(rows: Mapping[UnitName, Row], edges: Edges, unit: UnitName) -> UnitName | None:
-    """Name a unit that is starting, and with which another one must not start."""
+    """Return a unit that holds a start lock and is serialized with ``unit``, if any."""
     others = edges.serialized.get(unit, ())
     return next((name for name in others if name in rows and has_start_lock(rows[name])), None)
 
 
 def has_start_lock(row: Row) -> bool:
-    """Whether a unit may be starting at this moment."""
+    """Whether any instance of a unit holds a start lock, and so may be starting."""
     return any(is_start_lock_of(row, grant) for grant in row.grants.values())
 
 
 def is_start_lock_of(row: Row, grant: Grant) -> bool:
-    """Whether an instance may be starting; those that one plan has placed have the same epoch."""
+    """Whether a grant holds a start lock. The node matters, as the grants of a plan share their epoch."""
     return row.start_locks.get(grant.node) == grant.epoch
 
 
 def take_or_end(rows: Mapping[UnitName, Row], edges: Edges, turn: StartLock) -> str:
-    """Give a turn, or take it back; return why not."""
+    """Take or release a start lock. Return the reason for a refusal, or ""."""
     row = rows.get(turn.unit)
     grant = row.grant_on(turn.node) if row is not None else None
     if row is None or grant is None or grant.epoch != turn.epoch:

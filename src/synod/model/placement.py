@@ -20,17 +20,17 @@ from synod.model.attributes import INFINITY, NAME, Condition, Operator, is_attri
 AMOUNT_MAX: Final = 10**15
 """The largest amount: more than a thousand terabytes in bytes."""
 MOST_MAX: Final = 1024
-"""As many instances as a unit may have."""
+"""The largest limit in Spread=, equal to the maximum number of instances of a unit."""
 COUNT_MAX: Final = 1024
-"""As many as a unit may have."""
+"""The largest count of a Share, equal to the maximum number of instances of a unit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Use:
-    """How much one instance takes of what a node's attribute says it has.
+    """The amount that an instance uses of the capacity in a node's attribute (Uses=).
 
     Raises:
-        ValueError: the name is none, or the amount is not within 1..10^15.
+        ValueError: the attribute name is invalid, or the amount is not within 1..10^15.
     """
 
     attribute: str
@@ -42,16 +42,18 @@ class Use:
             raise ValueError(f"the amount must be from 1 to {AMOUNT_MAX}")
 
     def __str__(self) -> str:
-        """Write it as Uses= does."""
+        """Format the value as in Uses=."""
         return f"{self.attribute}:{self.amount}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Spread:
-    """The attribute over whose values a set is spread, and how many of it may have the same; 0: evenly.
+    """The attribute over whose values a set of instances is spread (Spread=).
+
+    ``most`` is the maximum number of instances for each value, or 0 to spread them evenly.
 
     Raises:
-        ValueError: the name is none, or the number is not within 0..1024.
+        ValueError: the attribute name is invalid, or ``most`` is not within 0..1024.
     """
 
     attribute: str
@@ -63,17 +65,17 @@ class Spread:
             raise ValueError(f"the number of instances must be from 1 to {MOST_MAX}")
 
     def __str__(self) -> str:
-        """Write it as Spread= does."""
+        """Format the value as in Spread=."""
         return f"{self.attribute}:{self.most}" if self.most else self.attribute
 
 
 def capacity(value: str | None) -> int:
-    """Return how much a node has, by its attribute: nothing without one, or with one that is no number."""
+    """Return the capacity that an attribute value gives; 0 if it is missing, negative or not numeric."""
     return max(int(Decimal(value)), 0) if value is not None and is_number(value) else 0
 
 
 def set_of(unit: UnitName) -> str:
-    """Name the set that a unit belongs to: its template, or itself."""
+    """Return the name of the set that Spread= applies to: the unit's template, or the unit itself."""
     stem, _, suffix = unit.rpartition(".")
     prefix, at, _ = stem.partition("@")
     return f"{prefix}{at}.{suffix}"
@@ -86,7 +88,7 @@ def _check(attribute: str) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Affinity:
-    """A unit, and the points that the nodes on which it is have more, or less.
+    """Another unit, and the points that its nodes gain (PreferWith=) or lose (PreferApart=).
 
     Raises:
         ValueError: the score is not within 1..999999.
@@ -100,16 +102,16 @@ class Affinity:
             raise ValueError(f"the score {self.score} is not within 1..{INFINITY - 1}")
 
     def __str__(self) -> str:
-        """Write it as PreferWith= does."""
+        """Format the value as in PreferWith=."""
         return f"{self.unit}:{self.score}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Share:
-    """What a unit means by another one: at least ``count`` instances, on nodes for which ``where`` holds.
+    """A requirement for at least ``count`` instances of a provider, on nodes that meet ``where``.
 
     Raises:
-        ValueError: the name is none, or the number is not within 1..1024.
+        ValueError: the unit name is invalid, or ``count`` is not within 1..1024.
     """
 
     unit: UnitName
@@ -123,7 +125,7 @@ class Share:
             raise ValueError(f"the number of instances must be from 1 to {COUNT_MAX}")
 
     def __str__(self) -> str:
-        """Write it as an annotation does."""
+        """Format the value as in an annotation."""
         conditions = (
             one.value if (one.attribute, one.operator) == (NAME, Operator.EQUAL) else str(one)
             for one in self.where

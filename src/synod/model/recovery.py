@@ -1,15 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What becomes of a unit that failed: whether it is tried again, and where it may still be tried.
+"""Recovery of failed units: whether a unit is started again, and on which nodes it may still start.
 
-Law 1: only what has been up since somebody asked for it is recovered, or what another unit upholds; a start
-       that fails is told to whoever asked for it, and not repeated behind their back.
-Law 2: a node is given up after FailureLimit= failures, until they are forgotten (FailureExpireSec=, by the
-       leader's clock) or somebody asks for the unit anew.
-Law 3: when every node that may ever run the unit is given up, so is the unit.
-Law 4: with OnUnitFailure=stop or ignore nothing is tried again that has failed.
-Law 5: while the cluster is paused nothing is recovered; afterwards that is made up for.
-Law 6: with OnNodeShutdown=wait a unit stays down while the node that was shut down under it is away. That
-       ends with the time that it has (by the leader's clock), with a word on the unit, and with the node.
+Law 1: a unit is recovered only if it has been up since its start request, or if another unit upholds it. A
+       failed start is reported to the requester, and is not repeated automatically.
+Law 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count expires
+       (FailureExpireSec=, on the leader's clock) or a new start request resets it.
+Law 3: when the limit is reached on every node that may ever run the unit, the unit stays failed.
+Law 4: with OnUnitFailure=stop or ignore, a failed unit is not started again.
+Law 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
+Law 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The wait ends
+       with its timeout (on the leader's clock), with a request for the unit, or when the node leaves, is
+       removed or is drained.
 """
 
 from collections.abc import Iterable, Mapping
@@ -29,9 +30,9 @@ def note_failure(
     *,
     is_upheld: bool = False,
 ) -> None:
-    """Note that a wanted unit ended by itself, and give it up if there is nothing to try any more.
+    """Record that a wanted unit exited by itself. Set ``row.failure`` if it is not to be recovered.
 
-    What is upheld is tried again however it ended (Upholds=).
+    An upheld unit (Upholds=) is also started again after a successful exit.
     """
     spec, has_failed = row.spec, release.ending is StopReason.FAILED
     is_recovered = (row.has_been_up or is_upheld) and spec is not None and spec.failure_limit > 0
@@ -51,11 +52,11 @@ def note_failure(
 def ask_again(
     rows: Mapping[UnitName, Row], row: Row, index: int, *, is_moved: bool = False
 ) -> list[UnitName]:
-    """Want those anew that have done their work for a unit which has lost its place and is to come back.
+    """Run the completed oneshot providers of a wanted unit again after it lost its grants, and return them.
 
-    On one node, too, each start runs them. For a unit that the cluster moves only those run again that have
-    to be where it is: the others would take the room for which it leaves, and give it back, without end.
-    What runs everywhere has been there already.
+    On a single node, too, each start of the unit runs them. If the cluster moves the unit, only colocated
+    providers run again: the others would take the capacity that the unit is moving to, and free it again,
+    endlessly. Per-node providers have already run on the new node.
     """
     found = list[UnitName]()
     spec = row.spec if row.is_wanted and not row.grants else None
@@ -73,7 +74,7 @@ def ask_again(
 
 
 def forget(row: Row | None, command: ForgetFailures) -> str:
-    """Forget failures that are too old; return why not."""
+    """Clear an expired fail count. Return the reason for a refusal, or ""."""
     fail_count = row.fail_counts.get(command.node) if row is not None else None
     if row is None or fail_count is None or fail_count.count != command.count:
         return f"the fail count of '{command.unit}' on '{command.node}' is not {command.count}"
@@ -82,7 +83,7 @@ def forget(row: Row | None, command: ForgetFailures) -> str:
 
 
 def went_with(row: Row, grant: Grant, node: NodeRow) -> None:
-    """Note that a unit was stopped because its node is shut down, unless another instance relieves it."""
+    """Make a unit wait for its node if a shutdown stopped it, unless another instance relieves it."""
     is_at_home = row.is_due and not row.grants and not grant.is_revoked and not node.is_drained
     if _waits_for(row, node) and is_at_home and row.revision < node.since:
         row.awaited = node.name
@@ -94,14 +95,14 @@ def _waits_for(row: Row, node: NodeRow) -> bool:
 
 
 def is_held_up(row: Row, nodes: Mapping[NodeName, NodeRow]) -> bool:
-    """Whether another start would change where or when a wanted unit starts."""
+    """Whether a new start request would change where or when a wanted unit starts."""
     if row.grants:
         return any(_waits_for(row, nodes[grant.node]) for grant in row.grants.values())
     return bool(row.fail_counts) or row.awaited is not None
 
 
 def give_up_waiting(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
-    """Let units start elsewhere that have waited for a node; return which."""
+    """Let the units that wait for a node start elsewhere, and return them."""
     found = [row for row in rows if row.awaited == node]
     for row in found:
         row.awaited = None
@@ -109,10 +110,10 @@ def give_up_waiting(rows: Iterable[Row], node: NodeName) -> list[UnitName]:
 
 
 def node_changed(rows: Iterable[Row], node: NodeName, *, is_back: bool) -> list[UnitName]:
-    """Note that a node may run units again, or not any more; return the units that this concerns.
+    """Record that a node may run units again, or no longer. Return the affected units.
 
-    Those that prefer it go back to it (Failback=yes). A move to it that has not begun will not: nobody
-    expects it later.
+    Units with Failback=yes may move back to a returning node. A move to the node that has not begun is
+    dropped, because an administrator would not expect it to happen later.
     """
     found = list[UnitName]()
     for row in rows:
@@ -125,18 +126,18 @@ def node_changed(rows: Iterable[Row], node: NodeName, *, is_back: bool) -> list[
 
 
 def pause(rows: Mapping[UnitName, Row], *, is_paused: bool, index: int) -> tuple[UnitName, ...]:
-    """Leave all units to administrators, or take care of them again: also of what went down meanwhile."""
+    """Pause or resume the cluster, and return all units. Resuming recovers units that went down."""
     for row in rows.values():
         row.is_paused = is_paused
         if not is_paused and row.failure is not None and row.failure.ends_with_pause:
-            row.failure, row.revision = None, index  # with which those come back that went down with it
+            row.failure, row.revision = None, index  # this also releases the units that it kept down
         if not is_paused and any(row.lacks.values()) and row.is_per_node:
             row.revision = index  # each node stops its own instance now
     return tuple(rows)
 
 
 def eligible_nodes(row: Row, nodes: Mapping[NodeName, NodeRow], specs: SpecIndex) -> list[NodeName]:
-    """List the nodes that may run a unit sooner or later, whatever their state is now."""
+    """List the nodes that may run a unit now or later, including nodes that are not online."""
     spec = row.spec
     if spec is None:
         return []

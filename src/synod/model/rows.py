@@ -27,7 +27,7 @@ from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""The shortest lease, and the usual one."""
+"""The default lease, which is also the shortest allowed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,33 +38,33 @@ class Grant:
     node: NodeName
     epoch: Epoch
     is_revoked: bool = False
-    """The holder is to stop the unit; until it has, nobody else may have the instance."""
+    """Whether the holder must stop the unit. No other node gets the instance until the grant has ended."""
     relieves: int | None = None
-    """The instance that leaves its node when this one is up; until then it does not count as one more."""
+    """The instance that stops when this instance is up. Until then, Instances= counts the two as one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failure:
-    """Why a wanted unit is not granted again before somebody asks for it."""
+    """Why a unit whose desired state is started gets no new grant until the next start request."""
 
     node: NodeName
     ending: StopReason
     reason: str
     was_skipped: bool = False
-    """Whether it never ran, for a condition of its own did not hold there."""
+    """Whether the unit never ran, because its own condition failed on that node."""
     ends_with_pause: bool = False
-    """Whether it is recovered after all when the cluster is not paused any more."""
+    """Whether the unit is recovered when the pause of the cluster ends."""
     is_done: bool = False
-    """Whether it was never to stay up: it has done its work, or was skipped. What requires it may start."""
+    """Whether the unit ran to completion or was skipped, so that its dependents may start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailCount:
-    """Failures of a unit on one node that are recent enough to count."""
+    """The failures of a unit on a node that have not expired yet."""
 
     count: int
     reason: str
-    """Of the last one."""
+    """The reason for the last failure."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -73,7 +73,7 @@ class Row:
 
     unit: UnitName
     spec: UnitSpec | None = None
-    """The adopted annotation; None while no node has the unit or while the nodes disagree from the start."""
+    """The adopted annotation; None until the online nodes first agree on an annotation."""
     reports: dict[NodeName, str] = field(default_factory=dict)
     """Digest of the annotation on each node that has the unit."""
     desired: Desired | None = None
@@ -81,43 +81,43 @@ class Row:
     """Log index of the last start or stop request."""
     grants: dict[int, Grant] = field(default_factory=dict)
     pin: NodeName | None = None
-    """Where the last ``move`` sent it."""
+    """The target node of the last ``synodctl move``."""
     failure: Failure | None = None
     has_been_up: bool = False
-    """Whether it was active since somebody asked for it: a start that fails before that is not recovered."""
+    """Whether the unit has been active since its start request. A failure before that is not recovered."""
     fail_counts: dict[NodeName, FailCount] = field(default_factory=dict)
     homes: dict[int, NodeName] = field(default_factory=dict)
-    """Where each instance was granted last: it stays there if it can."""
+    """The node that last held the grant of each instance. The instance stays there if possible."""
     observed: dict[NodeName, str] = field(default_factory=dict)
-    """What each node said last; of what runs everywhere, whether it is down since it was asked for."""
+    """The state that each node reported last. A start request drops a per-node unit's down states."""
     found: dict[NodeName, int] = field(default_factory=dict)
-    """Nodes on which it ran without a grant when they first annotated it, and since which entry."""
+    """The nodes with a pre-existing instance, each with the index of the entry that recorded it."""
 
     kept: int | None = None
-    """How many copies were granted in place while nobody has asked for the unit: no more are started."""
+    """The number of pre-existing instances that got grants without a start request. No more are started."""
     stopped_with: dict[UnitName, int] = field(default_factory=dict)
-    """Units with which it went down, and the last word on each then: with their start it comes back."""
+    """The units whose stop keeps this unit down until they start again, each with its revision then."""
     causes: tuple[UnitName, ...] = ()
-    """Whose ends led to its start, the last one last; nobody's when somebody asked for it."""
+    """The units whose exits led to this unit's start, oldest first. Empty after a start request."""
     start_locks: dict[NodeName, Epoch] = field(default_factory=dict)
-    """The grants under which it may start while those wait that must not start with it."""
+    """The start locks of the unit (Serialize=): the node and epoch of each grant that has the lock."""
     may_fail_back: bool = False
-    """Whether a node has come back since it was placed and annotated (Failback=yes)."""
+    """Whether a node has returned since the unit was last placed or its spec changed (Failback=yes)."""
     lacks: dict[str, bool] = field(default_factory=dict)
-    """Tickets that it needs and that do not count now, and whether it goes down for the want of each."""
+    """The required tickets that are not granted or on standby, each with whether that stops the unit."""
     is_paused: bool = False
-    """Whether the whole cluster is left to administrators."""
+    """Whether the cluster is paused."""
     awaited: NodeName | None = None
-    """The node that was shut down under it, and for which it stays down (OnNodeShutdown=wait)."""
+    """The node that the unit waits for, because it ran there until a shutdown (OnNodeShutdown=wait)."""
     oneshot_results: dict[NodeName, OneshotResult] = field(default_factory=dict)
-    """Of what runs everywhere: where it has done its work, or was skipped, since it was asked for."""
+    """For a per-node unit: the nodes where it ran to completion or was skipped since its start request."""
     done_for: int | None = None
-    """The revision for which those are enough."""
+    """The revision that ``oneshot_results`` satisfy; None if they are not sufficient."""
     stopping: dict[NodeName, UnitName] = field(default_factory=dict)
-    """Nodes on which it was up when a stop in the log reached it, and still is; and whose stop that was."""
+    """The nodes where the unit has been up since a stop reached it, each with the unit that was stopped."""
 
     def copy(self) -> "Row":
-        """Return a row that shares nothing with this one that can be changed."""
+        """Return a copy that shares no mutable part with this row."""
         return replace(
             self, reports=dict(self.reports), grants=dict(self.grants), fail_counts=dict(self.fail_counts),
             homes=dict(self.homes), observed=dict(self.observed), found=dict(self.found),
@@ -137,21 +137,21 @@ class Row:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether it should run and nothing speaks against trying."""
+        """Whether the desired state is started, and no recorded failure prevents a start."""
         return self.desired is Desired.STARTED and self.failure is None
 
     @property
     def comes_back(self) -> bool:
-        """Whether it is wanted, if only once the cluster is not paused any more."""
+        """Whether the unit is wanted now, or will be wanted when the pause of the cluster ends."""
         return self.desired is Desired.STARTED and (self.failure is None or self.failure.ends_with_pause)
 
     @property
     def is_done(self) -> bool:
-        """Whether it has done since it was asked for what there was to do, and is not active for that."""
+        """Whether the unit ran to completion or was skipped since its start request, and so is inactive."""
         return self.failure.is_done if self.failure is not None else self.done_for == self.revision
 
     def is_done_on(self, node: NodeName) -> bool:
-        """Whether a node's instance of what runs everywhere is done for the last word."""
+        """Whether a per-node unit ran to completion or was skipped on a node for the current revision."""
         return (
             node in self.oneshot_results
             and self.oneshot_results[node].revision == self.revision
@@ -160,65 +160,66 @@ class Row:
 
     @property
     def is_due(self) -> bool:
-        """Whether it should run and has the tickets for it, so that only a node may be missing."""
+        """Whether the unit is wanted and has its tickets, so that it only needs a node."""
         return self.is_wanted and not self.lacks
 
     @property
     def is_frozen(self) -> bool:
-        """Whether it may run on without a ticket, and would not come back if it was moved."""
+        """Whether the unit lacks a ticket but may keep running. It would not start again after a move."""
         return bool(self.lacks) and not any(self.lacks.values())
 
     @property
     def is_left_alone(self) -> bool:
-        """Whether only administrators start, stop and move it (Manage=no, or a pause)."""
+        """Whether only administrators start, stop and move the unit (Manage=no, or a pause)."""
         return self.spec is not None and (self.is_paused or not self.spec.is_managed)
 
     @property
     def ends_when_failed(self) -> bool:
-        """Whether its first failure is the end of it in the whole cluster (OnUnitFailure=stop)."""
+        """Whether the first failure stops the unit in the whole cluster (OnUnitFailure=stop)."""
         is_stopped = self.spec is not None and self.spec.when_failed is Reaction.STOP
         return is_stopped and not self.is_left_alone
 
     @property
     def is_seen_up(self) -> bool:
-        """Whether a node has said, after the fact, that it is active there."""
+        """Whether the last report of any node shows the unit as active."""
         return any(state in UP_STATES for state in self.observed.values())
 
     @property
     def is_seen_alive(self) -> bool:
-        """Whether a node has said that it is active there, or about to be without a further word."""
+        """Whether the last report of any node shows the unit as active, activating or in auto-restart."""
         return self.is_seen_up or any(one in ("activating", AUTO_RESTART) for one in self.observed.values())
 
     @property
     def is_seen_gone(self) -> bool:
-        """Whether all nodes that have said something of it have said that it is down."""
+        """Whether every node that has reported on the unit reports it as down. True without reports."""
         return all(map(self.has_ended_on, self.observed))
 
     @property
     def is_left_down(self) -> bool:
-        """Whether the instances of what runs everywhere are said to be down, whatever is wanted of them."""
+        """Whether this is a per-node unit whose instances are reported down, whatever its desired state."""
         return self.is_per_node and bool(self.observed) and self.is_seen_gone
 
     @property
     def has_ended(self) -> bool:
-        """Whether it is down by itself, and stays so without a further word."""
+        """Whether the unit has exited by itself, and stays down until the next start request."""
         if self.is_per_node:
             return self.is_seen_gone
         return self.failure is not None and not self.grants
 
     def has_ended_on(self, node: NodeName) -> bool:
-        """Whether a node has said that it is down; of what runs everywhere, since it was asked for."""
+        """Whether a node has reported the unit as down; for a per-node unit, since its start request."""
         return self.observed.get(node) in DOWN_STATES
 
     def take_stopped(self) -> list[UnitName]:
-        """Forget the stops that have found their instances down; name whose stops they were."""
+        """Remove the ``stopping`` items of nodes where the unit is no longer up, and return their values."""
         down = [node for node in self.stopping if self.observed.get(node) not in UP_STATES]
         return [self.stopping.pop(node) for node in down]
 
     def lose(self, grant: Grant, ending: StopReason, reason: str) -> None:
-        """Take a grant of which nothing runs any more.
+        """Remove a grant whose instance no longer runs.
 
-        What is left alone then stays down until somebody starts it, unless it is on its way elsewhere.
+        A unit that is left alone (``is_left_alone``) then stays down until the next start request, unless
+        the grant was revoked, as for a move.
         """
         del self.grants[grant.instance]
         for successor in [
@@ -233,7 +234,7 @@ class Row:
             )
 
     def grant(self, order: NewGrant, index: int) -> None:
-        """Give an instance to a node; what runs there already is wanted, since somebody has started it."""
+        """Grant an instance to a node. A pre-existing instance also sets the desired state to started."""
         self.grants[order.instance] = Grant(
             instance=order.instance, node=order.node, epoch=Epoch(index), relieves=order.relieves
         )
@@ -248,37 +249,37 @@ class Row:
 
     @property
     def counted(self) -> list[Grant]:
-        """Its grants as Instances= counts them: without those that are about to relieve others."""
+        """The grants that count towards Instances=: all except those that are about to relieve others."""
         return [grant for grant in self.grants.values() if grant.relieves is None]
 
     def source_of(self, grant: Grant) -> str:
-        """Name the node that an instance is to leave when this one is up; empty when there is none."""
+        """Return the node of the instance that this grant relieves, or "" if there is none."""
         relieved = self.grants.get(grant.relieves) if grant.relieves is not None else None
         return relieved.node if relieved is not None else ""
 
     def relief(self, grant: Grant) -> Grant | None:
-        """Return the grant that is to relieve another one."""
+        """Return the grant that is going to relieve this grant, if any."""
         return next(
             (successor for successor in self.grants.values() if successor.relieves == grant.instance), None
         )
 
     def forget_ends(self) -> None:
-        """Forget where it is down, so that its nodes say so again."""
+        """Drop the down states and the oneshot results, so that the nodes report them again."""
         self.observed = {node: active for node, active in self.observed.items() if active not in DOWN_STATES}
         self.oneshot_results = {}
 
     def forget_node(self, node: NodeName) -> None:
-        """Forget what a node has said that is no member any more."""
+        """Drop the unit states reported by a node that is no longer a member."""
         self.observed.pop(node, None)
         self.oneshot_results.pop(node, None)
         self.stopping.pop(node, None)
 
     def grant_on(self, node: NodeName) -> Grant | None:
-        """Return the grant that a node holds."""
+        """Return the grant that a node holds, if any."""
         return next((grant for grant in self.grants.values() if grant.node == node), None)
 
     def is_given_up_on(self, node: NodeName) -> bool:
-        """Whether it failed there as often as FailureLimit= allows."""
+        """Whether the unit's fail count on a node has reached FailureLimit=."""
         fail_count = self.fail_counts.get(node)
         limit = self.spec.failure_limit if self.spec is not None else 0
         return fail_count is not None and 0 < limit <= fail_count.count
@@ -295,19 +296,21 @@ class NodeRow:
     role: RequestedRole = RequestedRole.AUTOMATIC
     state: NodeState = NodeState.UNMANAGED
     boot: str = ""
-    """Incarnation that the node itself last reported; grants of another one are void."""
+    """The incarnation that the node last reported. Grants of any other incarnation are void."""
     since: int = 0
-    """Index of the last word on the node's state."""
+    """The index of the last entry that set the node's state."""
     is_drained: bool = False
     has_watchdog: bool = False
-    """Whether this incarnation resets itself when its lease runs out."""
+    """Whether this incarnation resets itself when its lease expires."""
     fences: tuple[NodeName, ...] = ()
-    """Nodes that this one could fence."""
+    """The nodes that this node can fence."""
     attributes: dict[str, str] = field(default_factory=dict)
-    """What administrators say of it (set-attribute); those that are built in are not among them."""
+    """The attributes set with ``synodctl set-attribute``. Built-in attributes are not included."""
     lease_usec: int = LEASE_USEC
-    """The longest lease that this incarnation has asked for. It never shrinks: so a node that is behind in
-    the log counts on no more than the others wait for.
+    """The longest lease that this incarnation has requested.
+
+    The value never shrinks. So a node that lags behind the log never relies on a longer lease than the other
+    nodes wait for.
     """
 
     def apply_set_node(self, command: SetNode) -> None:
@@ -326,17 +329,17 @@ class NodeRow:
         )
 
     def is_same_boot(self, incarnation: str) -> bool:
-        """Whether an incarnation follows this one without a reboot; it counts on after a "+" then."""
+        """Whether an incarnation belongs to the same boot. Such incarnations differ only after a "+"."""
         return incarnation.partition("+")[0] == self.boot.partition("+")[0]
 
     def attribute(self, name: str) -> str | None:
-        """Return an attribute, set or built in; None when the node does not have it."""
+        """Return the value of a set or built-in attribute; None if the node does not have it."""
         if name == NAME:
             return self.name
         return self.role.value if name == ROLE else self.attributes.get(name)
 
     def set_attribute(self, name: str, value: str) -> str:
-        """Set an attribute, or take it away with an empty value; return why not."""
+        """Set an attribute, or remove it if the value is empty. Return the reason for a refusal, or ""."""
         if name in BUILT_IN:
             return f"the attribute '{name}' is built in"
         if not is_attribute_name(name) or (value and not is_attribute_value(value)):
@@ -351,7 +354,7 @@ class NodeRow:
 
 
 def barred(spec: UnitSpec, node: NodeRow) -> str:
-    """Say which key of the annotation, or what role, keeps a unit off a node for good; empty: none."""
+    """Return the annotation key or role that permanently excludes a node for a unit, if any."""
     if node.role is RequestedRole.WITNESS:
         return "a witness runs no units"
     if spec.nodes and node.name not in spec.nodes:

@@ -39,7 +39,7 @@ class SavedPerNodeRun:
     """The progress of this node's instance of an Instances=all unit."""
 
     handled_revision: int = 0
-    """The last start or stop request that was carried out; 0 if none was since the boot."""
+    """The revision of the last start or stop request that was executed; 0 if none since the boot."""
     stopped_by: UnitName | None = None
     """The provider whose stop has stopped the instance. The instance starts again with that provider."""
     is_start_pending: bool = False

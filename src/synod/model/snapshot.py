@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The replicated state as bytes, for snapshots.
+"""Encodes the replicated state as bytes, for snapshots.
 
-MessagePack of the fields of every row in their order. That order is the format, as it is for commands: new
-fields go last, with a default; what a later version has added is ignored. The codec of commands is not used,
-because it looks at each value: a snapshot is made between two heartbeats, and 5,000 units would take it a
-quarter of a second. Edges are not written, nor are specs that no node reports any more. Everything keeps its
-order, so that each later command does the same to a state and to its image.
+The format is MessagePack of the fields of every row, in their order. As with commands, new fields go last
+and have a default, and fields that a later version has added are ignored.
+
+The codec of commands is not used, because it inspects each value. It would take a quarter of a second for
+5,000 units, and a snapshot is made between two heartbeats.
+
+Edges are not written, nor are specs that are neither reported nor adopted. All collections keep their order,
+so that a later command has the same effect on a state and on its decoded copy.
 """
 
 from collections.abc import Callable, Mapping
@@ -38,13 +41,13 @@ from synod.model.state import Change, ClusterState
 from synod.model.tickets import Ticket
 
 FORMAT: Final = 1
-"""Version of the whole; raised by any change that an older program would misread."""
+"""The version of the format. Raise it for any change that an older program would misread."""
 
 _FACTS: Final = (
     "cluster", "cluster_id", "applied", "revision", "removal", "tokens", "successor", "tickets", "is_paused",
     "properties",
 )  # fmt: skip
-"""What the state holds besides its rows and alarms."""
+"""The fields of the state other than its rows, nodes and alarms."""
 
 _FIELDS: Final[dict[type, tuple[str, ...]]] = {
     record: tuple(field.name for field in fields(record))
@@ -73,32 +76,32 @@ _Record = TypeVar("_Record")
 
 
 def encode_state(state: ClusterState) -> bytes:
-    """Return the bytes of a state."""
+    """Encode a state."""
     return SnapshotEncoder().encode(state)
 
 
 class SnapshotEncoder:
-    """Makes the images of one state, and keeps the bytes of rows that do not change meanwhile."""
+    """Encodes a state repeatedly, and caches the bytes of the rows that have not changed in between."""
 
     def __init__(self) -> None:
         self._rows: dict[UnitName, bytes] = {}
 
     def applied(self, command: Command, change: Change) -> None:
-        """Note that a command was applied to the state."""
+        """Invalidate the cached rows that an applied command may have changed."""
         if isinstance(command, SetNode | Fenced | RemoveNode):
-            self._rows.clear()  # they touch rows that they do not tell of
+            self._rows.clear()  # these commands also change rows that Change.units does not list
         for unit in change.units:
             self._rows.pop(unit, None)
 
     def prepare(self, state: ClusterState, count: int) -> bool:
-        """Encode at most so many rows; return whether there is nothing left to prepare."""
+        """Encode up to ``count`` rows into the cache, and return whether all rows are cached now."""
         stale = [unit for unit in state.rows if unit not in self._rows]
         for unit in stale[:count]:
             self._rows[unit] = _pack(_row_out(state.rows[unit], state.specs))
         return len(stale) <= count
 
     def encode(self, state: ClusterState) -> bytes:
-        """Return the bytes of the state."""
+        """Encode the state, using the cached rows."""
         self.prepare(state, len(state.rows))
         facts = tuple(getattr(state, name) for name in _FACTS)
         head = _pack((FORMAT, len(state.rows), facts, tuple(state.nodes.values()), state.alarms))
@@ -106,10 +109,10 @@ class SnapshotEncoder:
 
 
 def decode_state(data: bytes, known: SpecIndex | None = None) -> ClusterState:
-    """Read a state; raise MalformedError for anything else.
+    """Decode a state. Raises MalformedError if the data is not a valid state.
 
-    Specs that are ``known``, from the state that this one takes the place of, are not built again: that is
-    half of the work, and the node does nothing else meanwhile.
+    ``known`` has the specs of the state that is being replaced, which are reused. Building specs is half of
+    the work, and the node is blocked meanwhile.
     """
     reader = msgpack.Unpacker(use_list=False, strict_map_key=False, max_buffer_size=0)
     reader.feed(data)
@@ -135,7 +138,7 @@ _PACKER: Final = msgpack.Packer(default=lambda record: _VALUES[type(record)](rec
 
 
 def _row_out(row: Row, specs: SpecIndex) -> tuple[object, ...]:
-    """Return a row's values: all specs by digest, and in the places of specs their numbers."""
+    """Return a row's values, preceded by its (digest, spec) pairs. The values refer to specs by position."""
     texts = tuple(dict.fromkeys(row.reports.values()))
     known = [(text, specs.get(text)) for text in texts]
     adopted = next((place for place, (_, spec) in enumerate(known) if spec == row.spec), None)
@@ -164,7 +167,7 @@ def _state(head: Any, rows: Any, known: Mapping[str, UnitSpec]) -> ClusterState:
 
 
 def _make(record: type[_Record], values: Any, **others: object) -> _Record:
-    """Build a record: what is missing has its default, what is unknown is ignored."""
+    """Build a record. Missing fields get their defaults, and unknown fields are ignored."""
     return record(**{**dict(zip(_FIELDS[record], values, strict=False)), **others})
 
 
@@ -211,7 +214,7 @@ def _row_in(values: Any, specs: list[tuple[str, UnitSpec]]) -> Row:
         node: _make(OneshotResult, oneshot_result)
         for node, oneshot_result in named.get("oneshot_results", {}).items()
     }
-    if not isinstance(turn := named.get("start_locks"), dict):  # at first it was one epoch for all, or none
+    if not isinstance(turn := named.get("start_locks"), dict):  # an older format had a single epoch, or None
         named["start_locks"] = {
             grant.node: turn for grant in named["grants"].values() if grant.epoch == turn
         }

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a unit's ``[X-Synod]`` annotation asks for, checked once and frozen.
+"""The spec of a unit: its ``[X-Synod]`` annotation as a validated, immutable value.
 
-The log adopts a spec, the planner follows it, and nodes compare specs by digest. Files, sections and line
-numbers belong to ``synod.config``. Keys: synod-unit(5).
+The log adopts a spec, the planner follows it, and nodes compare specs by digest. ``synod.config`` deals with
+files, sections and line numbers. synod-unit(5) describes the keys.
 """
 
 import hashlib
@@ -19,15 +19,17 @@ from synod.model.placement import Affinity, Share, Spread, Use
 DEPENDENCY_TIMEOUT_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 FAILURE_EXPIRE_DEFAULT: Final = Usec(600 * USEC_PER_SEC)
 FAILURE_LIMIT_DEFAULT: Final = 3
-"""Failures on one node after which another one is tried: a crash is best cured in place, where partners and
-warm caches are; what fails three times within the span above is not cured by the fourth start.
+"""The number of failures on a node after which another node is tried.
+
+A crashed unit is best restarted in place, near its colocated units and its warm caches. After three failures
+within FAILURE_EXPIRE_DEFAULT, a fourth start is unlikely to help.
 """
 FAILURE_LIMIT_MAX: Final = 1000
 STICKINESS_DEFAULT: Final = 1
 """Keeps a unit in place when nothing else matters, and is smaller than any preference."""
 INSTANCES_MAX: Final = 1024
 NAMES_MAX: Final = 1024
-"""Names that one list may hold; a longer one is a mistake, and would be copied to every node."""
+"""The maximum length of a list. A longer list is a mistake, and would be copied to every node."""
 
 UNIT_LISTS: Final = (
     "after", "before", "requires", "wants", "binds_to", "colocate_with", "separate_from", "requisite",
@@ -39,33 +41,33 @@ UNIT_LISTS: Final = (
 NODE_LISTS: Final = ("nodes", "avoid_nodes")
 """The fields that list nodes."""
 SPANS: Final = ("dependency_timeout_usec", "failure_expire_usec")
-"""Fields that are times above zero."""
+"""The fields that hold a positive time span."""
 AFFINITY_FIELDS: Final = ("prefer_with", "prefer_apart")
 """The fields that list units with scores."""
 
 
 class Reaction(StrEnum):
-    """What the cluster does about a unit that has failed, and that systemd does not start again."""
+    """The cluster's reaction to a failed unit that systemd does not restart (OnUnitFailure=)."""
 
     RECOVER = "recover"
-    """Start it again, here or elsewhere, within FailureLimit=."""
+    """Start the unit again, on the same node or another node, within FailureLimit=."""
     STOP = "stop"
-    """Stop it in the whole cluster, as an administrator would."""
+    """Stop the unit in the whole cluster, as an administrator would."""
     IGNORE = "ignore"
-    """Leave it failed, as on one node."""
+    """Leave the unit failed, as systemd does on a single node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitSpec:
-    """One unit's annotation; lists keep the order of first mention and hold no duplicates.
+    """The annotation of a unit. Lists keep the order of first mention and have no duplicates.
 
-    ``nodes`` empty means any node. ``instances`` is the number of copies allowed in the whole cluster, or
-    None for one on every eligible node (``Instances=all``). Spans are microseconds, scores are within
-    +-INFINITY. ``failure_limit`` 0 means that a failed unit stays failed. ``stops_rogue_copies`` False means
-    that a copy without a grant is only alarmed.
+    An empty ``nodes`` allows any node. ``instances`` is the number of instances allowed in the whole
+    cluster, or None for an instance on every eligible node (``Instances=all``). Time spans are in
+    microseconds, and scores are within +-INFINITY. With ``failure_limit`` 0, a failed unit stays failed. If
+    ``stops_rogue_copies`` is False, a rogue instance only raises an alarm.
 
     Raises:
-        ValueError: a field is out of its range; nothing is repaired.
+        ValueError: a field is out of range. Values are never corrected.
     """
 
     unit: UnitName
@@ -102,30 +104,30 @@ class UnitSpec:
     after_any: tuple[UnitName, ...] = ()
     serialize: tuple[UnitName, ...] = ()
     shares: tuple[Share, ...] = ()
-    """Of units that it names: which instances count, and how many it takes. Of others one is enough."""
+    """Which instances of a provider qualify, and how many are required. The default is any instance."""
     uses: tuple[Use, ...] = ()
     spread: tuple[Spread, ...] = ()
     prefer_with: tuple[Affinity, ...] = ()
     prefer_apart: tuple[Affinity, ...] = ()
     is_managed: bool = True
-    """Whether the cluster recovers, moves and stops it of its own accord."""
+    """Whether the cluster recovers, moves and stops the unit without a request (Manage=)."""
     fails_back: bool = False
-    """Whether it goes to a node that it prefers when that comes back."""
+    """Whether the unit moves to a preferred node when that node returns (Failback=)."""
     tickets: tuple[str, ...] = ()
-    """What has to be granted for it to be started."""
+    """The tickets that must be granted before the unit starts."""
     stops_without_ticket: bool = True
-    """Whether it is stopped when one of them is revoked."""
+    """Whether the unit is stopped when one of its tickets is revoked."""
     has_influence: bool = True
-    """Whether its preferences still count for the units it is colocated with, once those have been up."""
+    """Whether this unit still affects the placement of its colocated units once they have been up."""
     when_failed: Reaction = Reaction.RECOVER
     fences_when_stuck: bool = False
-    """Whether its node is reset when it cannot be stopped there."""
+    """Whether a node that cannot stop the unit is reset (OnStopFailure=fence)."""
     shutdown_wait_usec: int | None = 0
-    """How long it stays down for a node that is shut down, before it starts elsewhere; None: for ever."""
+    """How long the unit waits for a node that was shut down before it starts elsewhere; None: no limit."""
     starts_first: bool = False
-    """Whether a planned move starts it on its new node before it stops on the old one."""
+    """Whether a planned move starts the unit on the new node before stopping it on the old node."""
     stops_without_quorum: bool = False
-    """Whether a node without the quorum stops it even if nobody else can take it over."""
+    """Whether a node without a quorum stops the unit even if no other node can take it over."""
 
     def __post_init__(self) -> None:
         if not is_unit_name(self.unit):
@@ -146,43 +148,43 @@ class UnitSpec:
 
     @property
     def is_exclusive(self) -> bool:
-        """Whether the number of copies is limited, so that each one needs a grant under a lease."""
+        """Whether the number of instances is limited, so that each needs a grant and a lease."""
         return self.instances is not None
 
     @property
     def needs_room(self) -> bool:
-        """Whether it matters how much, or how many of its set, a node has already."""
+        """Whether placement depends on a node's remaining capacity (Uses=) or on Spread=."""
         return bool(self.uses or self.spread)
 
     @property
     def pulled_in(self) -> tuple[UnitName, ...]:
-        """The units that a start of this one starts as well, in order of first mention."""
+        """The units that a start of this unit also starts, in order of first mention."""
         weakly = (*self.wants, *self.upholds, *self.requires_any)
         return tuple(dict.fromkeys((*self.requires, *self.binds_to, *weakly)))
 
     @property
     def needed(self) -> tuple[UnitName, ...]:
-        """The units without which this one is not started."""
+        """The units without which this unit does not start."""
         return (*self.requires, *self.binds_to, *self.requisite)
 
     def share_of(self, unit: UnitName) -> Share | None:
-        """Return what this unit means by another one, if it is not just any instance."""
+        """Return the instances of a provider that this unit requires; None if any instance is enough."""
         return next((share for share in self.shares if share.unit == unit), None)
 
     @property
     def awaited(self) -> tuple[UnitName, ...]:
-        """The units that it pulls in by a mirror; for what an exclusive unit requires its gate waits."""
+        """The providers pulled in through a mirror. For Requires= of an exclusive unit, the gate waits."""
         required = () if self.is_exclusive else self.requires
         return (*required, *self.binds_to, *self.wants, *self.upholds, *self.requires_any)
 
     @property
     def mirrored(self) -> tuple[UnitName, ...]:
-        """The units for which the nodes of this one may have a mirror: it starts, or stops, with them."""
+        """The units for which this unit's nodes may have a mirror, because it starts or stops with them."""
         return tuple(dict.fromkeys((*self.pulled_in, *self.stop_propagated_from)))
 
     @property
     def summoned(self) -> tuple[UnitName, ...]:
-        """The units that may be started because of this one, whatever becomes of it."""
+        """The units that this unit can cause to start: by its own start, its failure or its success."""
         return tuple(dict.fromkeys((*self.pulled_in, *self.on_failure, *self.on_success)))
 
 
@@ -192,14 +194,14 @@ _FIELDS: Final = sorted(fields(UnitSpec), key=lambda field: field.name)
 def digest(spec: UnitSpec) -> str:
     """Return 64 hex digits that are equal on two nodes exactly when the specs are equal.
 
-    Fields are hashed by name and those at their default are left out: a later release that adds a key
-    computes the same digest for every annotation that does not use it.
+    Fields are hashed by name, and fields with their default value are left out. A later release that adds a
+    key thus computes the same digest for every annotation that does not use the key.
     """
     state = hashlib.sha256()
     for field in _FIELDS:
         value = getattr(spec, field.name)
         if value != field.default:
-            # Nothing in a list holds a space or a newline: lines cannot be confused.
+            # No list item contains a space or a newline, so the hashed text is unambiguous.
             items = value if isinstance(value, tuple) else ("all" if value is None else value,)
             state.update(f"{field.name} {' '.join(map(str, items))}\n".encode())
     return state.hexdigest()
@@ -221,7 +223,7 @@ def _check_numbers(spec: UnitSpec) -> None:
 
 
 def _check_names(field: str, names: tuple[str, ...], *, is_valid: Callable[[str], bool]) -> None:
-    if not names:  # as most are, and a state has thousands of specs
+    if not names:  # most lists are empty, and a state has thousands of specs
         return
     _check_unique(field, names)
     for name in names:

@@ -16,11 +16,11 @@ from synod.base.ids import UnitName
 from synod.model.spec import AFFINITY_FIELDS, UNIT_LISTS, UnitSpec, digest
 
 PIECE_UNITS: Final = 100
-"""A piece is full with so many, and with what these are tied to."""
+"""The number of units in a piece of a report. Units that must be reported with them may exceed it."""
 _ONE_WAY: Final = (
     "after", "after_any", "requires", "requires_any", "requisite", "wants", "binds_to", "part_of",
 )  # fmt: skip
-"""Lists that mean nothing for the start of those that they name."""
+"""The lists that do not affect the start of the units that they name."""
 
 
 @dataclass(slots=True)
@@ -30,7 +30,7 @@ class SpecIndex:
     by_digest: dict[str, UnitSpec] = field(default_factory=dict)
 
     def add(self, spec: UnitSpec) -> str:
-        """Keep a spec and return its digest."""
+        """Store a spec and return its digest."""
         text = digest(spec)
         self.by_digest.setdefault(text, spec)
         return text
@@ -40,13 +40,17 @@ class SpecIndex:
         return self.by_digest[text]
 
     def forget(self, text: str) -> None:
-        """Drop a spec that no node reports any more; its digest names its unit, so only that one used it."""
+        """Drop a spec that no node reports any more.
+
+        A spec includes its unit's name, so no other unit uses it.
+        """
         self.by_digest.pop(text, None)
 
     def is_same(self, text: str, spec: UnitSpec) -> bool:
-        """Return whether a digest is that of a spec, without computing one.
+        """Return whether a digest belongs to a spec, without computing the spec's digest.
 
-        Of two that are equal the caller's is kept: it will ask again, and forty fields take long to compare.
+        If the specs are equal, the caller's object replaces the stored object. The next call then needs only
+        an identity check, instead of a slow comparison of forty fields.
         """
         known = self.by_digest.get(text)
         if known is not spec and known == spec:
@@ -56,49 +60,51 @@ class SpecIndex:
 
 @dataclass(slots=True)
 class Edges:
-    """For each unit, who depends on it: the adopted specs read backwards, in order of adoption.
+    """The dependencies of the adopted specs, indexed by unit, in order of adoption.
 
-    Values count how many specs say the same: After= on one side and Before= on the other are one edge said
-    twice.
+    Each index maps a unit (the key) to the related units. The inner value counts how often an edge is
+    declared: After= in one unit and Before= in the other declare the same edge twice.
     """
 
     needed_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that Requires=, BindsTo=, Requisite= or RequiresAny= the key."""
+    """Units that list the key in Requires=, BindsTo=, Requisite= or RequiresAny=."""
     named_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that Requires=, BindsTo=, Wants=, Upholds= or RequiresAny= the key: they have a mirror of it."""
+    """Units that pull in the key, by Requires=, BindsTo=, Wants=, Upholds= or RequiresAny=."""
     bound_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that go down when the key is not up any more, whatever the reason: their BindsTo= or
-    StopPropagatedFrom=, and its own PropagatesStopTo=.
+    """Units that stop when the key is no longer up, for whatever reason.
+
+    The edges come from their BindsTo= or StopPropagatedFrom=, and from the key's PropagatesStopTo=.
     """
     bound_to: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """The same from the other side."""
+    """The inverse of ``bound_by``."""
     stopped_with: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that go down when the key is stopped, and could run without it: their PartOf= or
-    StopPropagatedFrom=, and its own PropagatesStopTo=.
+    """Units that stop when the key is stopped, although they could run without it.
+
+    The edges come from their PartOf= or StopPropagatedFrom=, and from the key's PropagatesStopTo=.
     """
     conflicts: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that never run together with the key, whoever of the two says so."""
+    """Units that never run together with the key. Either side may declare Conflicts=."""
     upheld_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that Upholds= the key."""
+    """Units that list the key in Upholds=."""
     reloaded_with: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
     """Units that are reloaded with the key."""
     after: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that the key comes after: its own After= and the Before= of others."""
+    """Units that the key is ordered after, by its own After= or by their Before=."""
     before: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that come after the key."""
+    """Units that are ordered after the key."""
     after_any: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that come after the key or after another one, whichever is first."""
+    """Units that list the key in AfterAny=."""
     serialized: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that must not start while the key does, whoever of the two says so."""
+    """Units that must not start while the key is starting. Either side may declare Serialize=."""
     followed_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that ColocateWith= the key."""
+    """Units that list the key in ColocateWith=."""
     separated_from: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that SeparateFrom= the key."""
+    """Units that list the key in SeparateFrom=."""
     judged_by: dict[UnitName, dict[UnitName, int]] = field(default_factory=dict)
-    """Units that PreferWith= or PreferApart= the key."""
+    """Units that list the key in PreferWith= or PreferApart=."""
 
     def replace(self, old: UnitSpec | None, new: UnitSpec | None) -> None:
-        """Exchange one unit's edges."""
+        """Replace the edges of a unit's old spec with the edges of its new spec."""
         if old is not None:
             for index, key, value in self._entries(old):
                 index[key][value] -= 1
@@ -142,7 +148,7 @@ class Edges:
 def first_piece(
     news: Sequence[UnitName], specs: Mapping[UnitName, UnitSpec], size: int = PIECE_UNITS
 ) -> list[UnitName]:
-    """Return those of ``news`` that are reported next, in their order; ``specs`` are all of the node."""
+    """Return the units of ``news`` to report next, in their order. ``specs`` has all specs of the node."""
     if len(news) <= size:
         return list(news)
     ties, left, reached = _ties(specs), set(news), set[UnitName]()
@@ -159,7 +165,7 @@ def first_piece(
 
 
 def _ties(specs: Mapping[UnitName, UnitSpec]) -> dict[UnitName, list[UnitName]]:
-    """Return for each unit those that must not come after it."""
+    """Map each unit to the units that must be reported no later than it."""
     ties: dict[UnitName, list[UnitName]] = {}
     for unit, spec in specs.items():
         named = [(key, name) for key in UNIT_LISTS for name in getattr(spec, key)]

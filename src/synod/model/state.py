@@ -1,14 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The replicated state: what every node knows after applying the same log.
+"""The replicated state, which is the same on all nodes that have applied the same log entries.
 
-Law 1: apply() depends on the state, the command and its index, and on nothing else; replay reproduces it.
-Law 2: a grant is made by a plan and ended by the holder's proof, by proof that its incarnation is gone, by a
-       new incarnation, or by its removal; nothing else touches it (safety rules 2.1 to 2.3).
-Law 3: replicas decide nothing: placement comes as a Plan from the leader, or with the SetDesired of a start,
-       bound to the state that it was computed from.
+Law 1: apply() depends only on the state, the command and its index, so a replay reproduces the state.
+Law 2: only a plan makes a grant. It ends by the holder's proof of a stop, by proof that the holder's
+       incarnation has ended, by a new incarnation, or by the holder's removal (docs/safety.md, 2.1 to 2.3).
+       Grants are also dropped when the unit becomes a per-node unit.
+Law 3: replicas make no placement decisions. Those arrive in a Plan from the leader, or in the SetDesired of
+       a start, and are valid only for the state that they were computed from.
 
-The state is one mutable object with one owner, engine.Node: a copy per entry would cost in proportion to the
-cluster.
+The state is a single mutable object, owned by engine.Node. A copy for each entry would take time in
+proportion to the size of the cluster.
 """
 
 from dataclasses import dataclass, field
@@ -65,23 +66,23 @@ from synod.model.tickets import Ticket, apply_set_ticket, note_lacks
 from synod.model.transaction import Transaction, is_needed
 
 ALARMS_MAX = 100
-"""Alarms kept for status; older ones are in the journal."""
+"""The number of alarms kept for ``synodctl status``. Older alarms are in the journal."""
 _MOVING = "the cluster's log is being migrated; try again in a moment"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """What applying one command did."""
+    """The result of applying a command: the affected units and nodes, or a refusal."""
 
     refusal: str = ""
-    """Why it did not take effect; empty when it did."""
+    """Why the command did not take effect; empty if it did."""
     units: tuple[UnitName, ...] = ()
     nodes: tuple[NodeName, ...] = ()
 
 
 @dataclass(slots=True, kw_only=True)
 class ClusterState:
-    """Units, nodes and tokens; see the module's laws."""
+    """The replicated state of units, nodes, tokens and tickets. The module docstring has its laws."""
 
     cluster: str = ""
     cluster_id: str = ""
@@ -95,17 +96,17 @@ class ClusterState:
     tickets: dict[str, Ticket] = field(default_factory=dict)
     is_paused: bool = False
     properties: dict[str, str] = field(default_factory=dict)
-    """What was said of the whole cluster, see ``properties``."""
+    """The cluster properties that were set; see ``attributes.PROPERTIES``."""
     removal: int = 0
-    """Index of the last removal of a member: whoever was removed may have kept the keys of then."""
+    """The index of the last removal of a member. That member may have kept any key that is older."""
     successor: str = ""
-    """Who keeps the log that has taken the place of this one, in which nothing takes effect any more."""
+    """The backend of the log that has replaced this log. Once it is set, every command is refused."""
     alarms: list[tuple[int, Alarm]] = field(default_factory=list)
     specs: SpecIndex = field(default_factory=SpecIndex)
     edges: Edges = field(default_factory=Edges)
 
     def apply(self, command: Command, index: int) -> Change:
-        """Apply the entry at ``index``; a refusal changes nothing but the index."""
+        """Apply the entry at ``index``. A refused command changes nothing but ``applied``."""
         change = Change(refusal=_MOVING) if self.successor else self._dispatch(command, index)
         self.applied = index
         if not change.refusal and not isinstance(command, Observe | Alarm | AddToken | NoOp):
@@ -176,7 +177,7 @@ class ClusterState:
     def _apply_cluster_command(
         self, command: SetTicket | Pause | SetProperty | CloseLog, index: int
     ) -> tuple[UnitName, ...]:
-        """Apply a command about the whole cluster; return the units that it concerns."""
+        """Apply a command about the whole cluster, and return the affected units."""
         match command:
             case SetTicket():
                 return apply_set_ticket(self.tickets, self.rows, command, index)
@@ -225,7 +226,7 @@ class ClusterState:
             return Change(refusal=f"this incarnation of '{command.node}' was fenced and cannot return")
         units: list[UnitName] = []
         if command.boot and command.boot != row.boot:
-            # The new incarnation is the proof for the grants of the old one; a reboot, for all else too.
+            # A new incarnation ends the old grants. Only a reboot proves that per-node units ended too.
             units = self._void(row.name, index, lost_at=index if row.is_same_boot(command.boot) else None)
         if command.boot:
             row.apply_set_node(command)
@@ -235,7 +236,7 @@ class ClusterState:
         if row.state is NodeState.LEFT:
             units += give_up_waiting(self.rows.values(), row.name)
             for unit_row in self.rows.values():
-                unit_row.found.pop(command.node, None)  # an ordinary unit again
+                unit_row.found.pop(command.node, None)  # it is an ordinary unit there again
                 unit_row.forget_node(command.node)
         touched = dict.fromkeys([*units, *self._readopt_all(command.node, index)])
         return Change(units=tuple(touched), nodes=(command.node,))
@@ -280,7 +281,8 @@ class ClusterState:
             return Change(refusal=f"'{command.node}' has left")
         if command.proof is Proof.LEASE and (row.state is not NodeState.LOST or row.since != command.since):
             return Change(refusal=f"'{command.node}' has returned since its lease expired")
-        # Also of one that is fenced: the end of its lease said nothing of units that need none.
+        # An administrator may also confirm a fenced node: an expired lease proves nothing about per-node
+        # units.
         is_out_of_sight = row.state is not NodeState.ONLINE
         if command.proof is Proof.OPERATOR and (not is_out_of_sight or row.since != command.since):
             return Change(refusal=f"'{command.node}' is {row.state} and was reachable in the meantime")
@@ -319,7 +321,7 @@ class ClusterState:
         return Change(units=tuple(reports))
 
     def _readopt_all(self, node: NodeName, index: int) -> list[UnitName]:
-        """Count a node's voice anew; return the units whose spec, or limit, may have changed by it."""
+        """Repeat adoption after a node's state changed. Return units whose spec or limit may differ."""
         rows = [row for row in self.rows.values() if node in row.reports]
         changed = [row.unit for row in rows if self._readopt(row, index)]
         return [*changed, *(row.unit for row in rows if row.found or adoption.differing(row, self.specs))]
@@ -397,7 +399,7 @@ class ClusterState:
         transaction.ended(row, command.ending, has_run=has_run, is_unclean=command.is_unclean)
         transaction.settle()
         again = self._ask_again(row, index, is_moved=grant.is_revoked)
-        self._readopt(row, index)  # the grant of a node that is going may have kept the old annotation
+        self._readopt(row, index)  # the grant of a departing node may have delayed the adoption
         return Change(units=tuple(dict.fromkeys((command.unit, *again, *transaction.touched))))
 
     def _interrupt(self, command: UnitExited, index: int) -> Change:
@@ -409,7 +411,7 @@ class ClusterState:
         transaction.went_down(row, has_failed=command.has_failed)
         return Change(units=tuple(transaction.touched))
 
-    # Questions
+    # Queries
 
     def absence(self, unit: UnitName) -> str:
         """Return the reason why a unit's desired state cannot be set."""

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tickets: rights that a cluster has or has not, such as that of one site among several; and who needs them.
+"""Tickets: named rights that a cluster has or lacks, such as the right to be the active site.
 
-Law 1: what needs a ticket that is not granted, or on standby, is wanted and not started.
-Law 2: only a word about a ticket stops what runs, and no annotation that asks for one (safety rule 7.1).
+Law 1: a unit that needs a ticket which is not granted, or is on standby, stays wanted but does not start.
+Law 2: only an operation on a ticket stops a running unit. Adding a ticket to an annotation does not
+       (docs/safety.md, 7.1).
 
-Who deals in tickets is not decided here: an administrator, or a tool such as booth.
+Synod does not decide which cluster gets a ticket. An administrator or a tool such as booth does.
 """
 
 from collections.abc import Mapping, MutableMapping
@@ -17,16 +18,16 @@ from synod.model.rows import Row
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ticket:
-    """What was said of one ticket; nobody has granted one of which nothing was said."""
+    """The state of a ticket. A ticket that the log has never mentioned is not granted."""
 
     is_granted: bool = False
     is_standby: bool = False
     since_usec: int = 0
-    """When that changed last, since 1970."""
+    """The time of the last change, in microseconds since 1970."""
 
     @property
     def wanting(self) -> tuple[TicketVerb, ...]:
-        """What has to be said before units that need it may run."""
+        """The operations that are still required before units that need the ticket may run."""
         return (
             *((TicketVerb.GRANT,) if not self.is_granted else ()),
             *((TicketVerb.ACTIVATE,) if self.is_standby else ()),
@@ -39,7 +40,7 @@ Tickets = MutableMapping[str, Ticket]
 def apply_set_ticket(
     tickets: Tickets, rows: Mapping[UnitName, Row], command: SetTicket, index: int
 ) -> tuple[UnitName, ...]:
-    """Take a word about a ticket; return the units that need it."""
+    """Apply an operation on a ticket, and return the units that need the ticket."""
     name, known = command.ticket, tickets.get(command.ticket, Ticket())
     match command.verb:
         case TicketVerb.GRANT | TicketVerb.REVOKE:
@@ -52,7 +53,7 @@ def apply_set_ticket(
     for row in found:
         note_lacks(row, tickets)
         if name in row.lacks and row.spec is not None:
-            # On standby it is a clean stop that is asked for, whatever a loss would mean.
+            # Standby always requests a clean stop, whatever LossPolicy= is.
             row.lacks[name] = row.spec.stops_without_ticket or new.is_granted
         if row.is_per_node:
             _tell_all(row, index, is_lost=name in row.lacks)
@@ -60,16 +61,16 @@ def apply_set_ticket(
 
 
 def note_lacks(row: Row, tickets: Tickets) -> None:
-    """Note which tickets a unit lacks, after a change of either."""
+    """Update ``row.lacks`` after a change of the unit's spec or of a ticket."""
     needed = row.spec.tickets if row.spec is not None else ()
     row.lacks = {name: row.lacks.get(name, False) for name in needed if tickets.get(name, Ticket()).wanting}
 
 
 def _tell_all(row: Row, index: int, *, is_lost: bool) -> None:
-    """Have each node look at its own instance, which has no grant to take back.
+    """Make each node reconcile its instance of a per-node unit, which has no grant to revoke.
 
-    What runs is wanted, since somebody has started it, and comes back with the ticket; unless the last word
-    was to stop it, and it was started on one node alone after that.
+    A running unit without a desired state becomes wanted, so that it starts again when the ticket returns. A
+    unit whose desired state is stopped does not, even if it was started on a single node after that stop.
     """
     if row.desired is None and is_lost and row.is_seen_up:
         row.desired = Desired.STARTED
@@ -79,7 +80,7 @@ def _tell_all(row: Row, index: int, *, is_lost: bool) -> None:
 
 
 def lack(row: Row, tickets: Tickets) -> str:
-    """Say which ticket a unit lacks, and what to do about it; empty when it has all."""
+    """Describe a ticket that a unit lacks, with the command that provides it; "" if it lacks none."""
     if not row.lacks:
         return ""
     name = next(iter(row.lacks))

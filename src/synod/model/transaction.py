@@ -4,7 +4,7 @@
 Law 1: a start or stop request applies to every unit that the same job of PID 1 would reach. A stop reaches a
        unit with RequiresAny= only from the last of its providers.
 Law 2: a unit that stops with another unit remains wanted. If it could run without that unit, or has outlived
-       it, it is *held* until one of the two is started (safety rule 6.4).
+       it, it is *kept down* (``Row.stopped_with``) until either is started (docs/safety.md, 6.4).
 Law 3: the consequences of an exit are finite. A cycle of OnFailure= and OnSuccess= is followed CIRCLES_MAX
        times, and no unit is upheld whose start would stop a wanted unit.
 """
@@ -21,7 +21,7 @@ from synod.model.unit_state import UP_STATES
 
 Rows = Mapping[UnitName, Row]
 CIRCLES_MAX: Final = 5
-"""How often the end of a unit may lead to its own start; StartLimitBurst= has the same default."""
+"""How often a unit's exit may lead to its own start. StartLimitBurst= has the same default."""
 
 
 def stopping_cause(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, int]] = ()) -> UnitName | None:
@@ -34,9 +34,10 @@ def stopping_cause(rows: Rows, unit: UnitName, but: Container[tuple[UnitName, in
 
 
 def _is_still_down(row: Row, revision: int) -> bool:
-    """Whether nobody has started a unit again; what runs everywhere may be started without a word here.
+    """Whether a unit has not been started again since ``revision``.
 
-    A later word need not be a start: there are moves, second stops, and tickets that are taken away.
+    A per-node unit can start without a log entry. A newer revision need not be a start either: moves,
+    repeated stops and revoked tickets also change the revision.
     """
     has_failed = row.failure is not None and not row.is_done
     stays_down = row.desired is Desired.STOPPED or has_failed or (row.is_per_node and bool(row.lacks))
@@ -44,10 +45,11 @@ def _is_still_down(row: Row, revision: int) -> bool:
 
 
 def may_run(row: Row) -> bool:
-    """Whether a stop goes on by way of a unit: PID 1 drops the job of one that is down, and what follows.
+    """Whether a stop propagates through a unit.
 
-    An instance of what runs everywhere that the log does not know to be up holds its companions by itself,
-    with the news of its stop.
+    PID 1 drops the stop job of a unit that is down, and the jobs that would follow from it. If a per-node
+    instance is up without the log's knowledge, the report of its stop later keeps down the units that stop
+    with it.
     """
     return row.is_wanted if row.spec is not None and row.spec.is_exclusive else row.is_seen_alive
 
@@ -56,9 +58,10 @@ def propagate_stop(
     rows: Rows, edges: Edges, units: Iterable[UnitName], passes: Callable[[Row], bool], *,
     is_choosy: bool = True,
 ) -> Iterator[Row]:  # fmt: skip
-    """Yield units, and what goes down with them at any remove and ``passes``.
+    """Yield the rows of ``units``, and of the units that stop with them, directly or indirectly.
 
-    Unless ``is_choosy``, also what has another provider left.
+    The walk enters only rows for which ``passes`` is true. If ``is_choosy`` is false, it also includes units
+    that have another provider left (RequiresAny=).
     """
     queue = list(units)
     seen = dict.fromkeys(queue)
@@ -74,7 +77,10 @@ def propagate_stop(
 
 
 def stop_survivors(rows: Rows, edges: Edges, units: Iterable[UnitName]) -> list[tuple[Row, list[UnitName]]]:
-    """List what stands on units by way of a choice, with the stops that hold it and do not reach it now."""
+    """List the kept-down units that depend on ``units`` through RequiresAny=, directly or indirectly.
+
+    Each row comes with the units in its ``stopped_with`` whose stop would no longer reach it.
+    """
     above = propagate_stop(rows, edges, units, lambda _: True, is_choosy=False)
     choosers = [row.unit for row in above if row.spec is not None and row.spec.requires_any]
     held = [
@@ -92,10 +98,10 @@ def stop_survivors(rows: Rows, edges: Edges, units: Iterable[UnitName]) -> list[
 
 
 def is_left_without(rows: Rows, user: Row, provider: Row, going: Container[UnitName] = ()) -> bool:
-    """Whether a unit cannot do without a provider that it names, when others are ``going`` as well.
+    """Whether ``user`` must stop when ``provider`` and the units in ``going`` stop.
 
-    The barrier of a provider that is up spares it only for another one that is. Of one that is down the unit
-    has made no use, and so it runs on for any other that is to come back.
+    If the provider is up, its barrier spares the dependent only if another provider is up. If the provider
+    is down, the dependent was not using it, and keeps running if any other provider is expected to return.
     """
     if user.spec is None or provider.unit in user.spec.needed:
         return True
@@ -106,7 +112,7 @@ def is_left_without(rows: Rows, user: Row, provider: Row, going: Container[UnitN
 
 
 def _is_cut(rows: Rows, unit: UnitName) -> bool:
-    """Whether a stop has reached a unit, though it may be up yet; each unit below it is looked at once."""
+    """Whether a stop has reached a unit, although it may still be up. Each provider is visited once."""
     queue, users, stopped = [unit], {unit: list[UnitSpec]()}, list[UnitName]()
     for current in queue:
         row = rows.get(current)
@@ -129,13 +135,13 @@ def _is_cut(rows: Rows, unit: UnitName) -> bool:
 
 
 def _runs_on(row: Row, spec: UnitSpec) -> bool:
-    """Whether an instance is up that no stop has found: it may have been started after one."""
+    """Whether a per-node instance is up that no stop has reached. It may have started after the stop."""
     up = (node for node, seen in row.observed.items() if seen in UP_STATES)
     return not spec.is_exclusive and any(node not in row.stopping for node in up)
 
 
 def pulled_in(rows: Rows, unit: UnitName) -> list[UnitName]:
-    """List the unit and all that its start starts, as a start job of PID 1 would."""
+    """List the unit and all units that its start pulls in, as a start job of PID 1 would."""
     found: dict[UnitName, None] = {unit: None}
     queue = [unit]
     for current in queue:
@@ -148,13 +154,13 @@ def pulled_in(rows: Rows, unit: UnitName) -> list[UnitName]:
 
 
 def is_stopped_since(rows: Rows, unit: UnitName, entry: int) -> bool:
-    """Whether a start of the unit would undo a stop that came after an entry of the log."""
+    """Whether a start of the unit would undo a stop that was committed after the index ``entry``."""
     reached = (rows[name] for name in pulled_in(rows, unit))
     return any(row.desired is Desired.STOPPED and row.revision > entry for row in reached)
 
 
 def is_needed(rows: Rows, edges: Edges, unit: UnitName) -> bool:
-    """Whether a unit that names this one as a provider runs, or is to; what is left alone is needed."""
+    """Whether a dependent of the unit runs or is wanted. A unit that is left alone is always needed."""
     if rows[unit].is_left_alone:
         return True
     users = {**edges.named_by.get(unit, {}), **edges.needed_by.get(unit, {})}
@@ -171,15 +177,17 @@ class Transaction:
         self._index = index
         self._causes: tuple[UnitName, ...] = ()
         self._loose: dict[UnitName, None] = {}
-        """Units that may not be needed any more, or that may be upheld."""
+        """The units that settle() must check, because they may be unneeded or upheld."""
         self.touched: dict[UnitName, None] = {}
 
-    # Words
+    # Start and stop requests
 
     def start(self, unit: UnitName, *, is_patient: bool = False) -> str:
-        """Want a unit and what its start starts; return why not, when it cannot start as things are.
+        """Set the desired state of a unit, and of the units that it pulls in, to started.
 
-        With ``is_patient`` what has to run already may be asked for a moment later, as at boot.
+        Return the reason if the unit cannot start in the current state, else "". With ``is_patient``,
+        Requisite= is not checked, because the start of that provider may be requested a moment later, as at
+        boot.
         """
         units, refusal = self._agree(unit, is_patient=is_patient)
         for name in units:
@@ -196,7 +204,7 @@ class Transaction:
         return refusal
 
     def release_stopped_with(self, units: Collection[UnitName]) -> None:
-        """Hold nothing any more that went down with units: their next end may be of another kind."""
+        """Release the units that ``units`` keep down, because the next stop may be of another kind."""
         for row in propagate_stop(self._rows, self._edges, units, lambda _: True, is_choosy=False):
             if any(other in units for other in row.stopping.values()):
                 row.stopping = {node: other for node, other in row.stopping.items() if other not in units}
@@ -205,7 +213,7 @@ class Transaction:
         self._note_survivors(units)
 
     def _note_survivors(self, units: Iterable[UnitName]) -> None:
-        """Hold nothing any more for the want of a provider if it will have one by these units."""
+        """Stop keeping down the units that regain a RequiresAny= provider through ``units``."""
         for row, causes in stop_survivors(self._rows, self._edges, units):
             self._release(row, causes)
 
@@ -218,15 +226,16 @@ class Transaction:
             self._uphold_anew(row)
 
     def stop_conflicts(self, units: Iterable[UnitName]) -> None:
-        """Stop what conflicts with units that are to start."""
+        """Stop the units that conflict with ``units``, which are about to start."""
         for conflicting in [conflicting for name in units for conflicting in self._conflicts(name)]:
             self.stop(conflicting)
 
     def request_stop(self, unit: UnitName, *, is_canceled: bool) -> None:
-        """Stop a unit on a user's request: PID 1 carries out that job even if the unit is down.
+        """Stop a unit at a user's request. PID 1 executes such a job even if the unit is down.
 
-        What requires one that has ended, or has yet to be recovered, has run on. No barrier will stop that
-        now, so it is held; and anew by a second stop, for its node may not have heard of the first.
+        If the unit has exited or awaits recovery, the units that require it have kept running. No barrier
+        will stop them now, so they are kept down. A second stop marks them again, because their nodes may
+        have missed the first stop.
         """
         row = self._rows[unit]
         left = [one.unit for one in self._needing(row) if row.has_ended or unit in one.stopped_with]
@@ -235,7 +244,7 @@ class Transaction:
             self._hold((*left, *self._outliving(row)), row)
 
     def stop(self, unit: UnitName, *, is_canceled: bool = False) -> None:
-        """Want a unit down, and hold what goes down with it, unless only a start is called off."""
+        """Set the desired state to stopped. Unless ``is_canceled``, keep down units that stop with it."""
         row = self._rows[unit]
         row.desired, row.revision, row.failure, row.pin = Desired.STOPPED, self._index, None, None
         row.has_been_up, row.fail_counts, row.kept, row.stopped_with, row.awaited = False, {}, None, {}, None
@@ -245,16 +254,16 @@ class Transaction:
             self._note_stopping(row)
         self._recheck_later(row)
 
-    # What happened
+    # Reported events
 
     def came_up(self, row: Row) -> None:
-        """Draw the conclusions from the first instance of what runs everywhere, which needs no word."""
+        """Handle the first instance of a per-node unit coming up, which needs no start request."""
         self.release_stopped_with([row.unit])
         self._uphold_anew(row)
         self.settle()
 
     def serves(self, row: Row) -> None:
-        """Draw the conclusions from a unit that is up, for what needs one of several."""
+        """Handle a provider coming up, for the units that list it in RequiresAny=."""
         users = (self._rows[name].spec for name in self._edges.needed_by.get(row.unit, ()))
         self._note_survivors(
             [spec.unit for spec in users if spec is not None and row.unit in spec.requires_any]
@@ -262,12 +271,12 @@ class Transaction:
         self.settle()
 
     def went_down(self, row: Row, *, has_failed: bool) -> None:
-        """Start what a unit's end asks for, also when the unit is started again."""
+        """Start the OnFailure= or OnSuccess= units of a unit that exited, even if it is being restarted."""
         if row.spec is not None:
             self._start_triggered(row, row.spec.on_failure if has_failed else row.spec.on_success)
 
     def ended(self, row: Row, ending: StopReason, *, has_run: bool, is_unclean: bool) -> None:
-        """Draw the conclusions from the end of an instance, which has no grant any more."""
+        """Handle the end of an instance whose grant was just released."""
         if (has_run or is_unclean) and (ending is not StopReason.STOPPED or row.desired is Desired.STOPPED):
             self.went_down(row, has_failed=ending is StopReason.FAILED or is_unclean)
         if row.failure is not None and ending is StopReason.FAILED and row.ends_when_failed:
@@ -281,26 +290,26 @@ class Transaction:
             self.propagate_failure(row, was_up=row.has_been_up)
 
     def vanished(self, row: Row) -> None:
-        """Draw the conclusions from a stop, if its unit has crashed or gone with its node instead."""
+        """Complete a stop whose unit crashed or was lost with its node, instead of stopping in order."""
         if row.unit in row.take_stopped():
             self._hold(self._outliving(row), row)
         if row.desired is Desired.STOPPED and not row.grants:
             self._recheck_later(row)
 
     def mark_stopped_with(self, row: Row) -> None:
-        """Hold what goes down with a unit that is stopped."""
+        """Keep down the units that stop with a stopped unit."""
         self._hold(self._companions([row.unit], may_run), row)
 
     def propagate_failure(self, row: Row, *, was_up: bool) -> None:
-        """Hold what goes down with a unit that has failed, and that nobody but an administrator starts.
+        """Keep down the units that stop with a failed unit which only an administrator will start again.
 
-        A failure is no job: unlike a stop it does not reach what still waits for its start.
+        A failure is not a job. Unlike a stop, it does not affect units that still wait for their start.
         """
         first, running = list[UnitName](), list[UnitName]()
         for name in self._edges.bound_by.get(row.unit, ()):
             other = self._rows.get(name, Row(unit=name))
             is_exclusive = other.spec is not None and other.spec.is_exclusive
-            # That a unit is up the log hears late: beside a provider that was up, it may be.
+            # The log records late that a unit is up. If its provider was up, the dependent may be up too.
             if is_exclusive and not (other.is_wanted and (other.has_been_up or was_up)):
                 continue
             if name in self._edges.stopped_with.get(row.unit, {}):
@@ -310,7 +319,7 @@ class Transaction:
         self._hold((*first, *self._companions(running, may_run)), row)
 
     def settle(self) -> None:
-        """Stop what nobody needs any more, and start what is upheld."""
+        """Stop the units that are no longer needed, and start the units that are upheld."""
         while self._loose:
             unit = next(iter(self._loose))
             del self._loose[unit]
@@ -324,28 +333,31 @@ class Transaction:
                 self.start(unit)
 
     def is_upheld(self, unit: UnitName) -> bool:
-        """Whether a unit that runs, or is to, has Upholds= of this one, and nobody wanted is against it."""
+        """Whether a running or wanted unit upholds this unit, and its start would stop no wanted unit."""
         upholders = self._edges.upheld_by.get(unit, ())
         if self._rows[unit].is_left_alone or not any(map(self._is_under_way, upholders)):
             return False
         conflicts = (name for other in self._reach(unit, {}) for name in self._conflicts(other))
         return all(self._rows[name].desired is Desired.STOPPED for name in conflicts)
 
-    # What a start reaches
+    # The units that a start reaches
 
     def leaves_out(self, unit: UnitName, provider: UnitName) -> bool:
-        """Whether a start goes on without a unit that it names, for a conflict; this changes nothing."""
+        """Whether a start of ``unit`` would skip ``provider`` because of a conflict. Changes nothing."""
         conflicts, rows = self._edges.conflicts, self._rows
         if not conflicts or unit not in rows or provider not in rows:
             return False
         if not any(name in conflicts for name in pulled_in(rows, provider)):
             return False
-        # The log may not know yet whether a Requisite= of this unit or of the conflicting one runs.
+        # The log may not know yet whether a Requisite= of this unit or of the conflicting unit runs.
         starts = (self._agree(unit, is_patient=is_patient)[0] for is_patient in (True, False))
         return all(found and provider not in found for found in starts)
 
     def _agree(self, unit: UnitName, *, is_patient: bool) -> tuple[dict[UnitName, None], str]:
-        """Return what a start reaches, without what cannot start with it; or nothing, and why."""
+        """Return the units that a start reaches, except those that cannot start with it, and "".
+
+        If ``unit`` itself cannot start, return no units and the reason.
+        """
         ruled_out: dict[UnitName, str] = {}
         while True:
             found = self._reach(unit, ruled_out)
@@ -359,7 +371,7 @@ class Transaction:
     def _reach(
         self, unit: UnitName, ruled_out: dict[UnitName, str], *, is_strict: bool = False
     ) -> dict[UnitName, None]:
-        """List a unit and what its start starts: first what it cannot do without, or that alone."""
+        """List a unit and the units that it pulls in: required units first, or only, if ``is_strict``."""
         found: dict[UnitName, None] = {unit: None}
         for is_firm in (True,) if is_strict else (True, False):
             queue = list(found)
@@ -378,7 +390,7 @@ class Transaction:
     def _first_obstacle(
         self, found: dict[UnitName, None], ruled_out: dict[UnitName, str], *, is_patient: bool
     ) -> tuple[UnitName, str]:
-        """Return the first unit that cannot start with those before it, and why."""
+        """Return the first unit that cannot start together with the units before it, and the reason."""
         earlier: dict[UnitName, None] = {}
         for name in found:
             spec = self._rows[name].spec
@@ -394,7 +406,10 @@ class Transaction:
         return UnitName(""), ""
 
     def _loser(self, first: UnitName, second: UnitName, *, start: UnitName) -> tuple[UnitName, str]:
-        """Choose which of two conflicting units is left out; if both are only wanted, the named one."""
+        """Choose which of two conflicting units is left out, and return it with the reason.
+
+        If the start requires neither, and only one of them has the Conflicts= setting, the other loses.
+        """
         specs = filter(None, (self._rows[first].spec, self._rows[second].spec))
         naming = [spec.unit for spec in specs if first in spec.conflicts or second in spec.conflicts]
         is_beaten = naming == [second] and first not in self._reach(start, {}, is_strict=True)
@@ -402,7 +417,7 @@ class Transaction:
         return loser, f"{loser} conflicts with {winner}, and the request would start both"
 
     def _lack(self, spec: UnitSpec, ruled_out: dict[UnitName, str]) -> str:
-        """Say what a unit cannot do without, and cannot have; of a choice one that runs will do."""
+        """Return why a required provider is ruled out, or "". For RequiresAny=, a running one is enough."""
         for other in (*spec.requires, *spec.binds_to):
             if other in ruled_out:
                 return f"{spec.unit} requires {other}: {ruled_out[other]}"
@@ -412,27 +427,30 @@ class Transaction:
         reasons = "; ".join(ruled_out[name] for name in choice)
         return f"{spec.unit} requires one of {', '.join(choice)}: {reasons}"
 
-    # What a stop reaches
+    # The units that a stop reaches
 
     def _companions(self, units: Iterable[UnitName], passes: Callable[[Row], bool]) -> Iterator[UnitName]:
-        """Yield what goes down with units, though it could run without them; and with what ``passes``."""
+        """Yield the units that stop with ``units`` although they could run without them, as by PartOf=.
+
+        The stop also propagates through the units for which ``passes`` is true.
+        """
         for row in propagate_stop(self._rows, self._edges, units, passes):
             yield from self._edges.stopped_with.get(row.unit, ())
 
     def _note_stopping(self, row: Row) -> None:
-        """Note where a stop finds its unit up, and the instances that go down with that."""
+        """Record in ``Row.stopping`` where a stop finds its unit, or per-node dependents, still up."""
         for one in propagate_stop(self._rows, self._edges, [row.unit], may_run):
             if one is row or one.is_per_node:
                 one.stopping |= {node: row.unit for node, seen in one.observed.items() if seen in UP_STATES}
                 self.touched[one.unit] = None
 
     def _needing(self, row: Row) -> list[Row]:
-        """List what may run and cannot do without a unit."""
+        """List the units that may be running and cannot run without this unit."""
         users = filter(may_run, (self._rows[name] for name in self._edges.needed_by.get(row.unit, ())))
         return [one for one in users if is_left_without(self._rows, one, row)]
 
     def _outliving(self, row: Row) -> list[UnitName]:
-        """Name what runs on without a unit that it requires."""
+        """List the units that still run although they require this unit and it is not up."""
         return [] if row.is_seen_up else [one.unit for one in self._needing(row) if one.is_seen_alive]
 
     def _hold(self, units: Iterable[UnitName], by: Row) -> None:
@@ -440,20 +458,22 @@ class Transaction:
             row = self._rows.get(name)
             if row is None or row.spec is None or name == by.unit:
                 continue
-            if row.is_wanted or not row.spec.is_exclusive:  # an instance may run whatever was said
+            # A per-node instance may run whatever the desired state is.
+            if row.is_wanted or not row.spec.is_exclusive:
                 row.stopped_with[by.unit] = by.revision
                 self.touched[name] = None
 
-    # Who hangs on whom
+    # Triggered starts, upheld units and conflicts
 
     def _start_triggered(self, row: Row, names: tuple[UnitName, ...]) -> None:
-        """Start what a unit's end asks for, unless the two have been at it for too long."""
+        """Start the OnFailure= or OnSuccess= units of a unit, unless a cycle has reached CIRCLES_MAX."""
         before, path = self._causes, (*row.causes, row.unit)
         if names and (command := self._stopped_by(row)) is not None:
-            # It comes back without a word of its own: the circle, if it is one, leads through that command.
+            # This unit returns without a start request, so a cycle, if there is one, leads through the
+            # oneshot unit that stopped it.
             path = (*command.causes, *names, row.unit)
         if path.count(row.unit) > CIRCLES_MAX:
-            return  # what it names stays up, and pulls it in again
+            return  # a triggered unit would stay up and pull this unit in again
         for name in names:
             known = self._rows.get(name)
             if path.count(name) < CIRCLES_MAX and known is not None and known.spec is not None:
@@ -462,26 +482,26 @@ class Transaction:
         self._causes = before
 
     def _stopped_by(self, row: Row) -> Row | None:
-        """Return a unit that has done its work, and whose end took this one down, or what it needs."""
+        """Return a unit that ran to completion, and whose exit stopped this unit or one of its providers."""
         holders = [stopping_cause(self._rows, name) for name in pulled_in(self._rows, row.unit)]
         return next((self._rows[name] for name in holders if name and self._rows[name].is_done), None)
 
     def _recheck_later(self, row: Row) -> None:
-        """Look later at a unit that is not wanted any more, at its providers, and at who may run now."""
+        """Queue for settle() a unit that is no longer wanted, its providers, and its conflicting units."""
         spec, conflicts = row.spec, self._edges.conflicts.get(row.unit, ())
         providers = (*spec.pulled_in, *spec.requisite) if spec is not None else ()
         self._loose |= dict.fromkeys((row.unit, *providers, *conflicts))
 
     def _uphold_anew(self, row: Row) -> None:
-        """Look later at what a unit upholds that is back, if that was stopped while it was down."""
+        """Queue for settle() the units that a returning unit upholds, if they were stopped meanwhile."""
         upheld = (self._rows.get(name) for name in (row.spec.upholds if row.spec is not None else ()))
         stopped = (one for one in upheld if one is not None and one.desired is Desired.STOPPED)
         self._loose |= {one.unit: None for one in stopped if not one.is_seen_alive}
 
     def _conflicts(self, unit: UnitName) -> list[UnitName]:
-        """List the units that conflict with one and run, or are to.
+        """List the conflicting units that run or are wanted.
 
-        What runs everywhere may have been started on a node since it was stopped in the log.
+        Per-node units are always listed, because a node may have started one since its stop was committed.
         """
         found = []
         for name in self._edges.conflicts.get(unit, ()):
@@ -494,12 +514,12 @@ class Transaction:
         return found
 
     def _runs_freely(self, unit: UnitName) -> bool:
-        """Whether an instance of what runs everywhere is up: systemctl starts one whatever the log says."""
+        """Whether a per-node instance is up. systemctl can start one whatever the desired state is."""
         row = self._rows.get(unit)
         return row is not None and row.is_per_node and row.is_seen_up
 
     def _is_under_way(self, unit: UnitName) -> bool:
-        """Whether a unit runs, or is to, and nobody wants it down."""
+        """Whether a unit runs or is wanted, and is neither stopped nor kept down."""
         row = self._rows.get(unit)
         if row is None or row.desired is Desired.STOPPED or stopping_cause(self._rows, unit) is not None:
             return False

@@ -11,17 +11,17 @@ from typing import Final
 from synod.base.ids import UnitName
 
 UP_STATES: Final = ("active", "reloading", "refreshing")
-"""ActiveState values under which a unit does its work (systemctl(1), "is-active")."""
+"""The ActiveState values in which a unit is running (systemctl(1), "is-active")."""
 DOWN_STATES: Final = ("inactive", "failed")
-"""Those under which it does nothing."""
+"""The ActiveState values in which a unit is not running."""
 MOVING_STATES: Final = ("activating", "deactivating")
 AUTO_RESTART: Final = "auto-restart"
-"""SubState of a service between its end and the next try of Restart=: it is activating, but has no job."""
+"""The SubState of a service that waits for its automatic restart. It is activating, but has no job."""
 RESTART_JOBS: Final = ("restart", "try-restart")
 DOWN_JOBS: Final = ("stop", *RESTART_JOBS)
-"""Jobs that take a unit down first, whatever comes after that."""
+"""The job types that begin by stopping the unit."""
 DRAIN: Final = UnitName("synod-drain.service")
-"""The service whose stop job is the first one of a shutdown."""
+"""The service whose stop job runs first in a shutdown."""
 
 _UNCLEAR: Final = "unknown"
 _TEMPLATES: Final = (
@@ -31,7 +31,7 @@ _TEMPLATES: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalUnit:
-    """One unit as PID 1 of this node reports it."""
+    """The state of a unit as PID 1 of this node reports it."""
 
     unit: UnitName
     load: str = "loaded"
@@ -41,89 +41,90 @@ class LocalUnit:
     job: str = ""
     """Type of the queued or running job, such as start, stop, restart; empty when there is none."""
     result: str = "success"
-    """Result of the last run, such as exit-code or timeout; says why a unit failed."""
+    """The Result property of the last run, such as exit-code or timeout. It shows why a unit failed."""
     is_populated: bool = False
     """Whether the unit's cgroup still holds a process."""
     was_skipped: bool = False
-    """Whether a condition of the unit's own has kept it from running when it was started last."""
+    """Whether the unit's last start was skipped because its own condition failed."""
     has_worked: bool = False
-    """Whether its last start went well; that of a oneshot does without it ever being active."""
+    """Whether the last start succeeded. A oneshot's start succeeds without the unit ever being active."""
     jobs_done: int = 0
-    """Grows with each job that ends well, where news may skip states: a restart may be too fast for it."""
+    """The number of successful jobs. It reveals a restart that was too fast to show in state updates."""
     was_unclean: bool = False
-    """Whether the run before this one ended in a failure, of a unit that is not down."""
+    """For a unit that is not down: whether its previous run ended in a failure."""
 
     @property
     def is_unclear(self) -> bool:
-        """Whether PID 1 could not be asked; there will be news as soon as it can."""
+        """Whether PID 1 could not be queried. An update follows as soon as it answers."""
         return self.active == _UNCLEAR
 
     @property
     def is_up(self) -> bool:
-        """Whether the unit does its work and no job is about to change that."""
+        """Whether the unit is running and has no stop or restart job."""
         return self.active in UP_STATES and self.job not in DOWN_JOBS
 
     @property
     def is_down(self) -> bool:
-        """Whether it does nothing now; a job may be about to change that, and processes may be left."""
+        """Whether the unit is inactive or failed. It may still have a job or processes."""
         return self.active in DOWN_STATES
 
     @property
     def is_called(self) -> bool:
-        """Whether somebody wants a start, also as the second half of a restart, that has not begun."""
-        is_at_rest = self.active in UP_STATES or self.is_down  # a restart by Restart= comes between the two
+        """Whether the unit has a start or restart job, and is neither activating nor deactivating."""
+        # A unit in auto-restart is neither up nor down.
+        is_at_rest = self.active in UP_STATES or self.is_down
         return is_at_rest and self.job in ("start", "restart", "try-restart")
 
     @property
     def has_failed(self) -> bool:
-        """Whether its last run ended in a failure, be it that systemd starts it again."""
+        """Whether the last run ended in a failure, even if systemd is restarting the unit."""
         # auto-restart, and since systemd 254 auto-restart-queued
         is_restarting = self.sub.startswith(AUTO_RESTART)
         return self.active == "failed" or (is_restarting and self.result != "success")
 
     @property
     def is_still(self) -> bool:
-        """Whether nothing of the unit runs; a job may wait to start it."""
+        """Whether the unit is down and has no process. It may have a queued start job."""
         return self.is_down and not self.is_populated
 
     @property
     def is_gone(self) -> bool:
-        """Whether nothing of the unit runs and nothing will: the clean stop of safety rule 2.2."""
+        """Whether the unit is down, with no process and no job: a clean stop (docs/safety.md, 2.2)."""
         return self.is_still and not self.job
 
 
 def unclear(unit: UnitName) -> LocalUnit:
-    """Return a unit that cannot be read now: neither up nor down, with a job or without."""
+    """Return the state of a unit that cannot be read now: neither up nor down, and with an unknown job."""
     return LocalUnit(unit=unit, active=_UNCLEAR, sub=_UNCLEAR, job=_UNCLEAR)
 
 
 def mirror_of(unit: UnitName) -> UnitName:
-    """Name the target that stands for a provider while it is exported anywhere."""
+    """Return the name of a provider's mirror, the target that represents it while it is up on any node."""
     return UnitName(f"synod-mirror@{unit}.target")
 
 
 def bound_of(unit: UnitName) -> UnitName:
-    """Name the target that follows a provider for BindsTo= dependents."""
+    """Return the name of the bound target, which represents a provider for BindsTo= dependents."""
     return UnitName(f"synod-bound@{unit}.target")
 
 
 def gate_of(unit: UnitName) -> UnitName:
-    """Name the service whose start job delays that of the unit until the cluster has answered."""
+    """Return the name of the gate service, which delays the unit's start until the agent has replied."""
     return UnitName(f"synod-gate@{unit}.service")
 
 
 def hold_of(unit: UnitName) -> UnitName:
-    """Name the service whose stop job delays that of the unit until its dependents are down."""
+    """Return the name of the hold, which delays the unit's stop until its dependents are down."""
     return UnitName(f"synod-hold@{unit}.service")
 
 
 def pending_of(unit: UnitName) -> UnitName:
-    """Name the target that a stop job of the unit takes down while that waits to be started."""
+    """Return the name of the pending target, which reveals a stop job while the unit's start is pending."""
     return UnitName(f"synod-pending@{unit}.target")
 
 
 def subject_of(unit: UnitName) -> UnitName:
-    """Name the unit that a template unit of ours stands beside, or the unit itself."""
+    """Return the unit that an instance of a Synod template belongs to, or else ``unit`` itself."""
     for prefix in _TEMPLATES:
         if unit.startswith(prefix):
             return UnitName(unit.removeprefix(prefix).rpartition(".")[0])
@@ -132,41 +133,41 @@ def subject_of(unit: UnitName) -> UnitName:
 
 @dataclass(slots=True)
 class Tally:
-    """What one agent has heard of one unit."""
+    """A summary of the signals that an agent has received from PID 1 about a unit."""
 
     is_alive: bool | None = None
-    """Whether anything of it was going on, as far as was last heard; None before the first news."""
+    """Whether the unit was last seen neither down nor in auto-restart; None before the first update."""
     has_begun: bool = False
-    """Whether a signal has shown it up, or on its way up, since its last job ended."""
+    """Whether a signal has shown the unit active or activating since its last job ended."""
     has_risen: bool = False
-    """Whether it came from being down in that time."""
+    """Whether the unit went from down to active or activating since its last job ended."""
     has_sunk: bool = False
-    """Whether it was deactivating in that time."""
+    """Whether the unit was deactivating since its last job ended."""
     has_run: bool = True
-    """Whether it had begun between its last two jobs, as far as is known; else a condition skipped it."""
+    """The value of ``has_begun`` when the last job ended. If False, a condition skipped the unit."""
     has_worked: bool = False
-    """The same, and the job was a start that went well."""
+    """Whether ``has_run`` is true and the last job was a successful start."""
     jobs_done: int = 0
     was_unclean: bool = False
-    """Whether it was left failed when it went down last: in a restart only a signal shows that."""
+    """Whether the unit was failed when it last went down. During a restart, only a signal shows that."""
     signals: int = 0
-    """How many changes were heard of."""
+    """The number of state changes received."""
 
     def waits(self) -> None:
-        """Note that it is down with a start job, by a read that is newer than all signals.
+        """Record that a read which is newer than all signals shows the unit down with a start job.
 
-        What had begun is then the run that the first half of a restart has ended.
+        Any activity seen so far then belongs to the run that the first half of a restart has ended.
         """
         self.has_begun = self.has_risen = False
 
     def read(self, active: str) -> None:
-        """Take the ActiveState that was read; a signal may be newer."""
+        """Initialize the tally from an ActiveState that was read, unless a signal came first."""
         if self.is_alive is None:
             self.is_alive = active not in DOWN_STATES
-            self.has_begun = self.has_sunk = active == "deactivating"  # no condition has skipped that
+            self.has_begun = self.has_sunk = active == "deactivating"  # a deactivating unit was not skipped
 
     def changed(self, active: str, *, is_restarting: bool) -> None:
-        """Take the signal PropertiesChanged; a restart is "activating" before its conditions are checked."""
+        """Handle the signal PropertiesChanged. An auto-restart is "activating" before conditions apply."""
         self.signals += 1
         if active == "deactivating":
             self.read(active)
@@ -179,12 +180,12 @@ class Tally:
         self.is_alive = active not in DOWN_STATES and not is_restarting
 
     def job_removed(self, result: str) -> None:
-        """Take the result of the signal JobRemoved, which does not tell the type of the job."""
+        """Handle the result of the signal JobRemoved, which does not include the type of the job."""
         is_stop = self.has_sunk and not self.has_risen
         self.has_run, self.has_worked = self.has_begun, self.has_begun and result == "done" and not is_stop
         self.has_begun = self.has_risen = self.has_sunk = False
         self.jobs_done += result == "done"
 
     def was_skipped(self) -> None:
-        """Note that a condition has skipped the last start before the first signal."""
-        self.has_run = self.has_worked  # unless another one was seen to its end meanwhile
+        """Record that a condition skipped the last start before the first signal arrived."""
+        self.has_run = self.has_worked  # unless a later start has succeeded since
