@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The first lines of synodd(8): after a kill its imports are most of what the lease has to outlast."""
+"""The entry point of synodd(8), which speeds up the imports.
+
+After the agent was killed, imports take most of the time until it can renew the lease.
+"""
 
 import gc
 from typing import Final
@@ -7,13 +10,16 @@ from typing import Final
 from synod.agent.priority import share_nice_value
 
 IMPORTS_NICE: Final = -8
-"""Six times the share of a service. They compute for half a second: with more, services stand still."""
+"""The nice value during imports, which gives six times the CPU share of a normal service.
+
+Imports compute for half a second. With a higher priority they would stall other services.
+"""
 
 
 def start() -> None:
-    """Get ahead of other processes, then load and run the agent."""
+    """Raise the scheduling priority, then import and run the agent."""
     share_nice_value(IMPORTS_NICE)
-    gc.disable()  # nothing that is imported becomes garbage, now or later
+    gc.disable()  # imported objects never become garbage
     from synod.agent.main import main
 
     gc.freeze()

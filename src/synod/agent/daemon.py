@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The daemon: what runs whether or not this machine is a member, and the way from one to the other.
+"""The daemon: the parts of the agent that run on members and non-members, and init, join and leave.
 
-It is ready once its socket listens, long before there is a quorum: boot must never wait for the cluster.
+The daemon reports that it is ready as soon as its socket listens, long before there is a quorum, because the
+boot must never wait for the cluster.
 """
 
 import asyncio
@@ -55,25 +56,25 @@ from synod.net.keys import load_identity
 from synod.net.tokens import hash_secret, new_token, parse_token
 
 PORT_DEFAULT: Final = 8470
-"""What a join command need not say."""
+"""The default port, which the printed join command omits."""
 CATCH_UP_SEC: Final = 10.0
-"""How long a join waits for the log, of which the next command will ask: several elections."""
+"""How long a join waits for the log, which the next command will need. Enough for several elections."""
 RETRY_SEC: Final = 1.0
-"""Between questions to a PID 1 that does not answer."""
+"""The interval between retries while PID 1 does not answer."""
 
 STORAGE_SEC: Final = 10.0
-"""Between two starts with a disk that is full or does not answer: time for an administrator's question."""
+"""How long the agent stays up after a storage error, so that an administrator can query it."""
 
 FLUSH_SEC: Final = 0.3
-"""Between leaving and forgetting: the answer to the client and the last acknowledgements go out."""
+"""The delay between leaving and deleting the membership, to send the reply and the last acknowledgements."""
 REPLY_SEC: Final = 0.05
-"""The same when the log has moved. Not more: no lease is renewed before the agents meet in the new one."""
+"""The same delay after a log migration. It is short, as no lease is renewed until the new log works."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Daemon:
-    """Everything in one process."""
+    """The agent's process: its control socket, its connection to PID 1, and its membership, if any."""
 
     def __init__(self, paths: Paths, settings: Settings, journal: Journal, notifier: Notifier) -> None:
         self._settings = settings
@@ -105,12 +106,12 @@ class Daemon:
 
     @property
     def clients(self) -> dict[int, Client]:
-        """Open connections by number."""
+        """The open client connections, by number."""
         return self.control.clients
 
     @property
     def jobs(self) -> JobRunner:
-        """A look at PID 1."""
+        """The job runner, through which handlers query PID 1."""
         return self._unit_monitor.jobs
 
     async def run(self) -> None:
@@ -127,7 +128,8 @@ class Daemon:
             try:
                 await self._begin()
             except StorageError as error:
-                if self.member is not None:  # it votes already, and ends with this agent
+                # The member may already be voting, so it must end with this agent.
+                if self.member is not None:
                     raise
                 self.degraded_mode = self._stand_by(error)
                 tasks.create_task(self.degraded_mode.yield_lease(), name="degraded mode")
@@ -137,7 +139,11 @@ class Daemon:
             tasks.create_task(self._unit_monitor.keep_read(), name="annotations")
 
     async def _begin(self) -> None:
-        """Be a member again; raise LostError when what it has to remember is lost, or StorageError."""
+        """Resume the saved membership, if there is one.
+
+        Raises LostError if the log or the keys are missing or damaged, and StorageError for other disk
+        errors.
+        """
         membership = self.files.load()
         self._notifier.ready("not a member of a cluster" if membership is None else "reading the log")
         if membership is None:
@@ -150,7 +156,7 @@ class Daemon:
             raise LostError(f"the keys in '{self.files.keys}' are missing; {CURE}") from None
 
     def _stand_by(self, error: StorageError) -> DegradedMode:
-        """Take no part in the cluster, and say why."""
+        """Enter degraded mode, and report the reason."""
         reason = str(error)
         message_id = MessageId.MEMORY_LOST if isinstance(error, LostError) else MessageId.STORAGE_FAILED
         self._journal.send(reason, priority=Priority.ERR, message_id=message_id, SYNOD_REASON=reason)
@@ -162,11 +168,11 @@ class Daemon:
 
     @property
     def has_begun(self) -> bool:
-        """Whether the start came to its end."""
+        """Whether the agent's start-up has completed."""
         return self._has_begun.is_set()
 
     async def begun(self) -> None:
-        """Wait until it is known whether this machine is a member: no question is answered before."""
+        """Wait until it is known whether this machine is a member. No request is answered before that."""
         await self._has_begun.wait()
 
     async def know(self, unit: UnitName) -> None:
@@ -174,18 +180,18 @@ class Daemon:
         await self._unit_monitor.know(unit)
 
     async def daemon_reload(self) -> None:
-        """Let PID 1 read all unit files anew; their annotations are read after it."""
+        """Run a daemon-reload. The unit monitor reads the annotations afterwards."""
         await self._unit_monitor.manager.daemon_reload()
 
     async def stop(self) -> None:
-        """Stop listening and close what is open; units are not touched."""
+        """Stop listening and close the log and the connections. Units are not affected."""
         self._notifier.stopping()
         await self.control.stop()
         if self.member is not None:
             await self.member.stop()
 
     def feed(self, event: Event) -> None:
-        """Pass an event on to the node, if there is one."""
+        """Pass an event to the running member, or to degraded mode. Without either, drop it."""
         node = self.member or self.degraded_mode
         if node is not None:
             node.feed(event)
@@ -214,9 +220,9 @@ class Daemon:
         self._unit_monitor.reread()
 
     async def _look_around(self) -> tuple[int, bool]:
-        """Ask PID 1 which incarnation of this node it is, and whether it is booting.
+        """Query PID 1 for the number of soft-reboots, and whether the machine is still booting.
 
-        Without an answer there is no membership: a wrong incarnation would void grants of units that run.
+        Retry until PID 1 answers: a wrong incarnation would void the grants of running units.
         """
         manager = self._unit_monitor.manager
         while True:
@@ -228,7 +234,7 @@ class Daemon:
                 await asyncio.sleep(RETRY_SEC)
 
     def reload(self) -> None:
-        """Read the annotations anew; settings are read at the start only."""
+        """Read the annotations again. Settings are only read when the agent starts."""
         self._unit_monitor.reread()
 
     async def _feed_watchdog(self) -> None:
@@ -237,10 +243,10 @@ class Daemon:
             self._notifier.watchdog()
             await asyncio.sleep(interval / USEC_PER_SEC / 3)
 
-    # Becoming a member, and ceasing to be one
+    # Joining and leaving a cluster
 
     async def init(self, cluster: str, address: str | None, port: int | None) -> Json:
-        """Found a cluster; the same again prints a new join command."""
+        """Create a cluster, and return a join command. Repeating the call only returns a new command."""
         async with self._enrolling:
             is_already = self.member is not None
             if self.member is None:
@@ -286,7 +292,7 @@ class Daemon:
         await self._unit_monitor.manager.daemon_reload()
 
     async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
-        """Become a member of somebody's cluster; the same again is harmless."""
+        """Join an existing cluster. Repeating the call has no effect."""
         async with self._enrolling:
             if self.member is not None:
                 self._check_same_cluster(token)
@@ -317,7 +323,7 @@ class Daemon:
             )
 
     async def token(self) -> str:
-        """Make a one-time join token."""
+        """Create a one-time join token."""
         member = self.require_member()
         token = new_token(fingerprint(load_identity(self.files.keys).authority_pem))
         status, text = await member.ask(KeepToken(token=token.id, secret_hash=hash_secret(token.secret)))
@@ -326,7 +332,7 @@ class Daemon:
         return token.text
 
     def require_member(self) -> RunningMember:
-        """Return the membership; raise NotConfiguredError without one."""
+        """Return the running member. Raises NotConfiguredError if this machine is not a member."""
         if self.member is None:
             raise NotConfiguredError(
                 "this node is not a member of a cluster; "
@@ -335,7 +341,7 @@ class Daemon:
         return self.member
 
     def forget(self) -> None:
-        """Forget the cluster, soon."""
+        """Schedule the deletion of this node's membership."""
         self._has_left.set()
 
     async def _undo(self) -> None:
@@ -345,7 +351,7 @@ class Daemon:
         self.files.forget()
 
     async def _keep_up_with_log(self) -> None:
-        """Go on with another log, once it is there: by a program that begins anew, as after an upgrade."""
+        """Wait for a log migration, then re-execute the agent with the new log, as after an upgrade."""
         membership = await self._moved.get()
         _logger.info("The cluster's log was migrated and is now kept %s.", PLACES[membership.log])
         await asyncio.sleep(REPLY_SEC)
@@ -354,10 +360,11 @@ class Daemon:
         _begin_anew()
 
     async def _keep_staying(self) -> None:
-        """Come back to the cluster when a shutdown was cancelled, by a program that begins anew."""
+        """Wait until a shutdown is canceled, then re-execute the agent, so that it registers again."""
         await self._unit_monitor.called_off.wait()
         _logger.warning("The shutdown was canceled: this node stays in the cluster.")
-        # Its stop has asked this agent to say goodbye; were it not over, it would ask the next one as well.
+        # The stop of the drain service requested this agent's departure. If that stop were still running, it
+        # would send the same request to the next agent.
         try:
             await self._unit_monitor.manager.start_unit(DRAIN)
         except SynodError as error:
@@ -371,7 +378,7 @@ class Daemon:
             await self.member.stop()
 
     async def _keep_leaving(self) -> None:
-        """Forget the cluster once the node has left it: its units are ordinary units again."""
+        """Delete the membership after the node has left. Its annotated units become ordinary units."""
         while True:
             await self._has_left.wait()
             self._has_left.clear()
@@ -399,7 +406,7 @@ def _begin_anew() -> NoReturn:
 
 
 async def _end_later(error: StorageError) -> None:
-    """Let PID 1 start the agent anew after a while: a disk may have room by then."""
+    """Exit after a delay, so that PID 1 restarts the agent. The disk may have free space by then."""
     await asyncio.sleep(STORAGE_SEC)
     raise error
 

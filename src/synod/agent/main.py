@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodd(8): start, run until a signal, stop; units are never touched by any of it."""
+"""The main function of synodd(8), which runs until a signal arrives. Its start and exit affect no unit."""
 
 import asyncio
 import logging
@@ -17,7 +17,7 @@ from synod.host.paths import Paths
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _SWITCH_SEC = 0.0005
-"""How long the loop may wait for a busy thread after each system call; Python's own choice is 5 ms."""
+"""How long the loop may wait for a busy thread after each system call. Python's default is 5 ms."""
 
 
 def main() -> None:
@@ -29,7 +29,8 @@ def main() -> None:
     journal, paths = Journal(), Paths.from_environment()
     handlers = [JournalHandler(journal)]
     logging.basicConfig(level=logging.DEBUG, format="%(message)s", handlers=handlers, force=True)
-    logging.getLogger("asyncio").setLevel(logging.ERROR)  # it warns of each frame for a stream just broken
+    # asyncio warns about each frame written to a stream that just broke.
+    logging.getLogger("asyncio").setLevel(logging.ERROR)
     daemon: Daemon | None = None
     try:
         loaded = load_settings(paths.root)
@@ -42,8 +43,8 @@ def main() -> None:
         errors = _leaves(group)
         for error in errors:
             journal.send(str(error), priority=Priority.ERR)
-        # What is wrong from the start stays wrong (RestartPreventExitStatus=6); what comes later may pass,
-        # and so may a full disk.
+        # An error during start-up is permanent (RestartPreventExitStatus=6), unless it is a storage error
+        # such as a full disk. A later error may be temporary.
         may_pass = (daemon is not None and daemon.has_begun) or all(
             isinstance(error, StorageError) for error in errors
         )

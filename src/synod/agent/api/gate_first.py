@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The gate of a start is heard before its awaits, whichever process is the first to ask.
+"""Passes a start's gate request to the engine before its await requests, whichever arrives first.
 
 A gate's start request includes all providers. An await that came first would request only its own provider,
-which might then be placed where the unit may not follow. Only PID 1 knows that a gate is still to ask.
+which might then be placed on a node where the unit cannot follow. Only PID 1 knows that a gate's request is
+still to come.
 """
 
 import asyncio
@@ -16,13 +17,13 @@ from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 
 GATES_SEC: Final = 5.0
-"""How long an await lets gates go first: longer than PID 1 may be busy."""
+"""How long an await waits for gates. This is longer than PID 1 is expected to be busy."""
 AGAIN_SEC: Final = 0.05
-"""Between two questions while a gate is not heard: it may end without a word."""
+"""The interval between queries to PID 1 while a gate's request is missing. The gate may never send it."""
 
 
 class GateFirst:
-    """Holds awaits back; ``gated`` asks PID 1 for the units whose gates have a start job."""
+    """Delays awaits. ``gated`` queries PID 1 for the units whose gates have a start job."""
 
     def __init__(
         self, gated: Callable[[], Awaitable[Collection[UnitName]]], timeout_sec: float = GATES_SEC
@@ -32,19 +33,20 @@ class GateFirst:
         self._heard: WeakValueDictionary[UnitName, Client] = WeakValueDictionary()
         self._news = asyncio.Event()
         self._line = asyncio.Lock()
-        """Passed on once in a turn of the loop: among hundreds, peers and the lease must be heard."""
+        """Lets a single await pass in each loop iteration, so that hundreds do not starve peers and lease.
+        """
         self._come = 0
-        """Awaits so far."""
+        """The number of awaits that have arrived."""
         self._cleared = 0
-        """How many of them had come when PID 1 was asked, and named no gate that is still to be heard."""
+        """The number of awaits that had arrived before the last query which showed no missing gate."""
 
     def heard(self, unit: UnitName, gate: Client) -> None:
-        """Note that the node gets the question of a unit's gate."""
+        """Record that the request of a unit's gate is being passed to the engine."""
         self._heard[unit] = gate
         self._news.set()
 
     async def give_way(self) -> None:
-        """Return when the await may proceed, when PID 1 cannot be asked, or after the timeout."""
+        """Return when the await may proceed, when PID 1 cannot be queried, or after the timeout."""
         self._come = number = self._come + 1
         with contextlib.suppress(TimeoutError, SynodError):
             async with asyncio.timeout(self._timeout_sec), self._line:

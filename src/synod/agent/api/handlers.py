@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What local clients ask, to what answers it: the node, the daemon, or a view of the state."""
+"""Dispatches the requests of local clients to the engine, the daemon, or a view of the state."""
 
 import time
 from base64 import b64encode
@@ -31,85 +31,85 @@ WAITER_VERBS: Final = ("place", "want", "release", "reload", "drain", "unmanaged
 
 
 class Agent(Protocol):
-    """What questions need of the daemon."""
+    """The part of the daemon that the handlers use."""
 
     @property
     def member(self) -> RunningMember | None:
-        """The membership, if there is one."""
+        """The running member; None if this machine is not a member or is in degraded mode."""
 
     @property
     def degraded_mode(self) -> DegradedMode | None:
-        """What is left of a membership whose memory is lost."""
+        """The degraded mode, if the member's log or keys cannot be used."""
 
     @property
     def clients(self) -> dict[int, Client]:
-        """Open connections by number."""
+        """The open client connections, by number."""
 
     @property
     def jobs(self) -> JobRunner:
-        """A look at PID 1."""
+        """The job runner, through which handlers query PID 1."""
 
     async def begun(self) -> None:
         """Wait until it is known whether this machine is a member."""
 
     def require_member(self) -> RunningMember:
-        """Return the membership; raise NotConfiguredError without one."""
+        """Return the running member. Raises NotConfiguredError if this machine is not a member."""
 
     async def init(self, cluster: str, address: str | None, port: int | None) -> Json:
-        """Found a cluster."""
+        """Create a cluster."""
 
     async def join(self, host: str, port: int | None, token: str, role: str, address: str | None) -> Json:
-        """Become a member of somebody's cluster."""
+        """Join an existing cluster."""
 
     async def token(self) -> str:
-        """Make a one-time join token."""
+        """Create a one-time join token."""
 
     async def know(self, unit: UnitName) -> None:
         """Read the annotation of a unit that PID 1 has not loaded yet."""
 
     async def daemon_reload(self) -> None:
-        """Let PID 1 read all unit files anew; their annotations are read after it."""
+        """Run a daemon-reload. The unit monitor reads the annotations afterwards."""
 
     def forget(self) -> None:
-        """Forget the cluster, soon."""
+        """Schedule the deletion of this node's membership."""
 
 
 class Handlers:
-    """Routes questions in and answers out."""
+    """Routes requests from clients, and the engine's replies back to the clients."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._leaving: dict[int, None] = {}
-        """Clients that are told that this node has left once that is all over."""
+        """The clients of ``leave``. Their success is reported only after the membership was deleted."""
         self._precedence = GateFirst(agent.jobs.gated)
 
-    # Answers out, for the node
+    # Replies from the engine
 
     def answer(self, client: int, status: int, text: str) -> None:
-        """Say the last word to a client."""
+        """Send the final reply to a client."""
         if client in self._leaving and status == ExitStatus.SUCCESS:
             return
         if client in self._agent.clients:
             self._agent.clients[client].answer(status, text)
 
     def status(self, client: int, text: str) -> None:
-        """Say what is being waited for."""
+        """Send a client a status line, which describes the reason for its wait."""
         if client in self._agent.clients:
             self._agent.clients[client].status(text)
 
     def extend(self, client: int, span: Usec) -> None:
-        """Give a hold more time."""
+        """Extend the timeout of a waiter's unit."""
         if client in self._agent.clients:
             self._agent.clients[client].extend(span)
 
     def gone(self, client: int) -> None:
-        """Note that a client hung up before it was answered."""
+        """Handle a client that disconnected before its reply."""
         self._leaving.pop(client, None)
         if self._agent.member is not None:
             self._agent.member.feed(ClientGone(client=client))
 
     def dismiss(self, client: Client) -> None:
-        """Answer who asked a member, now that this node is none any more."""
+        """Reply to a client that is still waiting after this node has left its cluster."""
         if client.number in self._leaving or client.is_waiter:
             self._leaving.pop(client.number, None)
             client.answer(ExitStatus.SUCCESS)
@@ -119,7 +119,7 @@ class Handlers:
     # Waiters
 
     async def ask_waiter(self, client: Client, verb: str, unit: str) -> None:
-        """Take the question of a template unit."""
+        """Handle a request from synod-wait or synod-ask."""
         await self._agent.begun()
         member = self._agent.member
         if verb not in WAITER_VERBS or (unit and not is_unit_name(unit)):
@@ -143,13 +143,14 @@ class Handlers:
                 return requests.GateRequest(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
             case "want":
                 await self._agent.know(unit)
-                self._agent.jobs.glance(mirror_of(unit))  # it has a job: the node need not start it too
+                # The mirror has a job, so the engine need not start it as well.
+                self._agent.jobs.glance(mirror_of(unit))
                 await self._precedence.give_way()
                 return requests.AwaitRequest(unit=unit)
             case "release":
                 since = await self._agent.jobs.stopping_since(hold_of(unit))
                 seen = await self._agent.jobs.read_surely(unit)
-                # Older news of the hold would say that it is up, as if it had come up again.
+                # Refresh the hold too: an outdated update would show it as up, as if it had started again.
                 await self._agent.jobs.read_surely(hold_of(unit))
                 return requests.HoldRequest(
                     unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
@@ -165,7 +166,7 @@ class Handlers:
     # synodctl
 
     async def ask_method(self, client: Client, method: str, params: Params) -> None:
-        """Take a command of synodctl."""
+        """Handle a request from synodctl."""
         await self._agent.begun()
         try:
             if self._agent.degraded_mode is not None:
@@ -178,7 +179,7 @@ class Handlers:
     async def _ask_degraded_mode(
         self, degraded_mode: DegradedMode, client: Client, method: str, params: Params
     ) -> None:
-        """Let go of a cluster whose log is lost here; all else is refused with the reason."""
+        """In degraded mode, serve ``leave --force`` and ``status``, and refuse other methods."""
         if method == "leave" and params.get("force") is True:
             await degraded_mode.clear()
             self._leaving[client.number] = None
@@ -228,7 +229,11 @@ class Handlers:
                 member.feed(RequestReceived(client=client.number, request=_request(method, params)))
 
     async def _rehearse(self, member: RunningMember, method: str, params: Params) -> Json:
-        """Give the state away to be planned on, and what is known here of some units; or let files count."""
+        """Serve the methods that ``synodctl plan`` and ``synodctl apply`` need.
+
+        ``state`` returns the replicated state, and which of the given units are up on this node. ``times``
+        returns their start and stop durations. ``daemon-reload`` puts changed unit files into force.
+        """
         if method == "daemon-reload":
             await self._agent.daemon_reload()
             return None
@@ -271,7 +276,7 @@ class Handlers:
 
 
 def _image(state: ClusterState) -> str:
-    """Return the state for synodctl to try things on, without what only nodes that join may know."""
+    """Encode the state in base64 for the dry runs of synodctl, without the hashes of join tokens."""
     return b64encode(encode_state(replace(state, tokens={}))).decode("ascii")
 
 

@@ -3,8 +3,8 @@
 
 A user sees the message of systemctl, but a socket or path unit sees nothing: PID 1 skips the service, the
 trigger is still pending, and it fires again, hundreds of times a second. The agent therefore stops the
-triggering unit and logs a hint. Timers are left alone, since any node will do for them. A caller on the
-message bus would wait for the name until its own timeout, so it gets an error at once.
+triggering unit and logs a hint. Timers are not stopped, because they may start the unit on any node. A
+caller on the message bus would wait for the name until its own timeout, so it gets an error immediately.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ _logger: Final = logging.getLogger(__name__)
 
 
 class ActivationFilter:
-    """Carries out TurnAway."""
+    """Executes TurnAway effects."""
 
     def __init__(self, activation: Activation, manager: Manager, journal: Journal) -> None:
         self._activation = activation
@@ -32,7 +32,7 @@ class ActivationFilter:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def reject(self, effect: TurnAway) -> None:
-        """Set it going."""
+        """Reject the activation in a background task."""
         task = asyncio.get_running_loop().create_task(self._turn_away(effect))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -19,24 +19,27 @@ EARLY: Final = 0.8
 
 
 def wall_clock() -> Usec:
-    """Return the time of day: unlike CLOCK_BOOTTIME it grows over boots, unless somebody sets it back."""
+    """Return the time of day. Unlike CLOCK_BOOTTIME it grows across boots, unless the clock is set back."""
     return Usec(time.time_ns() // 1000)
 
 
 def from_monotonic(stamp: int) -> Usec | None:
-    """Translate a timestamp of PID 1, where 0 is never, to CLOCK_BOOTTIME; a suspend makes it later."""
+    """Convert a CLOCK_MONOTONIC timestamp of PID 1 to CLOCK_BOOTTIME; None for 0, which means never.
+
+    If the machine was suspended since the timestamp, the result is too late by that time.
+    """
     age = time.monotonic_ns() // 1000 - stamp
     return Usec(now() - age) if stamp else None
 
 
 def boot_id(soft_reboots: int = 0) -> str:
-    """Return this node's incarnation: the kernel's boot id and how often userspace was replaced since."""
+    """Return this node's incarnation: the kernel's boot id and the number of soft-reboots."""
     text = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     return f"{text}.{soft_reboots}"
 
 
 class CoalescedTimer:
-    """Of one task, again and again; ``seconds`` is the longest."""
+    """The timer of a single periodic task. ``seconds`` is the longest period."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -45,7 +48,7 @@ class CoalescedTimer:
         self._may_end_at = math.inf
 
     async def take(self) -> None:
-        """Sleep."""
+        """Sleep for one period, or until a wakeup near the end of the period."""
         self._over.clear()
         self._may_end_at = self._loop.time() + EARLY * self._seconds
         timer = self._loop.call_later(self._seconds, self._over.set)
@@ -55,6 +58,6 @@ class CoalescedTimer:
             timer.cancel()
 
     def note_wakeup(self) -> None:
-        """Note that the agent is awake."""
+        """End the sleep early if EARLY of the period has passed, since the agent is awake anyway."""
         if self._loop.time() >= self._may_end_at:
             self._over.set()

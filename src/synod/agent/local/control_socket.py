@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The local socket: waiters of the template units, and synodctl.
+"""The agent's local socket, for synodctl and for waiters: the programs that Synod's own units run.
 
-A waiter sends one line ``VERB UNIT`` and reads lines: ``status TEXT``, ``extend USEC``, and last ``exit CODE
-TEXT`` (libexec/synod-wait has the other side). synodctl sends one line of JSON and reads lines of JSON:
-``{"status": ...}`` and last ``{"exit": ..., "text": ..., "data": ...}``. The socket is root's alone.
+A waiter sends one line ``VERB UNIT``, and reads the lines ``status TEXT``, ``extend USEC``, and finally
+``exit CODE TEXT``. libexec/synod-wait is the client. synodctl sends one line of JSON, and reads lines of
+JSON: ``{"status": ...}``, and finally ``{"exit": ..., "text": ..., "data": ...}``. Only root may connect.
 
-The agent makes the socket itself, unless a socket unit passes it: synodd(8), sd_listen_fds(3).
+The agent creates the socket, unless a socket unit passes it: see synodd(8) and sd_listen_fds(3).
 """
 
 import asyncio
@@ -24,23 +24,24 @@ from synod.base.errors import ConfigError
 from synod.base.usec import Usec
 
 LINE_BYTES_MAX: Final = 64 << 10
-"""Longest request: a command with a few unit names."""
+"""The maximum length of a request, which is a command with a few unit names."""
 FIRST_LINE_SEC: Final = 10.0
-"""How long a client may take to say what it wants."""
+"""How long a client may take to send its request."""
 CLIENTS_MAX: Final = 4096
-"""Open connections: every gate and hold of a node with a thousand units, with room to spare."""
+"""The maximum number of connections. It is ample for the gates and holds of a thousand units."""
 BACKLOG: Final = 1024
 """Connections that the kernel queues before they are accepted."""
 DEFER_STATUS_SEC: Final = 1.0
-"""How long a gate or an await is told nothing but its answer. It passes every word on to PID 1, which tells
-all its listeners, and most starts are over sooner.
+"""How long the status and extend lines for a gate or an await are held back.
+
+The waiter forwards each line to PID 1, which signals all its subscribers. Most starts complete sooner.
 """
 
 Json = None | bool | int | str | Sequence["Json"] | Mapping[str, "Json"]
 
 
 class Client:
-    """One connection, as the agent answers it."""
+    """The agent's side of a client connection."""
 
     def __init__(self, number: int, writer: asyncio.StreamWriter) -> None:
         self.number = number
@@ -52,11 +53,11 @@ class Client:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether it has neither been answered nor hung up."""
+        """Whether the client has neither received its reply nor disconnected."""
         return not self.is_answered and not self._writer.is_closing()
 
     def defer_status(self, seconds: float = DEFER_STATUS_SEC) -> None:
-        """Keep back for a while what a waiter is told before its answer."""
+        """Hold back a waiter's status and extend lines for ``seconds``. The final reply is not delayed."""
         self._kept = {}
         asyncio.get_running_loop().call_later(seconds, self._speak)
 
@@ -72,19 +73,19 @@ class Client:
             self._kept[kind] = f"{kind} {text}\n"
 
     def status(self, text: str) -> None:
-        """Say what is being waited for."""
+        """Send a status line, which describes the reason for the wait."""
         if self.is_waiter:
             self._tell("status", _line(text))
         else:
             self._write(json.dumps({"status": text}) + "\n")
 
     def extend(self, span: Usec) -> None:
-        """Give the waiter's unit more time."""
+        """Extend the timeout of the waiter's unit."""
         if self.is_waiter:
             self._tell("extend", str(span))
 
     def answer(self, status: int, text: str = "", data: Json = None) -> None:
-        """Say the last word; whatever is said after it is dropped."""
+        """Send the final reply and close the connection. Later output is dropped."""
         if self.is_answered:
             return
         if self.is_waiter:
@@ -110,7 +111,7 @@ def _passed_socket(path: Path) -> socket.socket | None:
         return None
     if count < 0:
         raise ConfigError(f"cannot use the socket passed in LISTEN_FDS: {os.strerror(-count)}")
-    # The agent executes itself anew after a move of the log, and must then find descriptor and variables.
+    # The agent re-executes itself after a log migration, and then needs the descriptor and the variables.
     os.set_inheritable(LISTEN_FDS_START, True)
     if count == 1 and stat.S_ISSOCK(os.fstat(LISTEN_FDS_START).st_mode):
         passed = socket.socket(fileno=os.dup(LISTEN_FDS_START))
@@ -174,7 +175,7 @@ class ControlServer:
         new.replace(self._path)
 
     async def stop(self) -> None:
-        """Stop listening; whoever still waits will ask the next agent."""
+        """Stop listening. Waiters that have no reply yet will repeat their requests to the next agent."""
         if self._server is not None:
             self._server.close()
 
@@ -188,7 +189,7 @@ class ControlServer:
         try:
             await self._converse(client, reader)
         except (ConnectionError, TimeoutError, ValueError, asyncio.IncompleteReadError):
-            pass  # a client that breaks off or sends no line of ours gets no answer
+            pass  # a client that disconnects or sends a malformed line gets no reply
         finally:
             del self.clients[client.number]
             if not client.is_answered:
@@ -206,7 +207,7 @@ class ControlServer:
         else:
             verb, _, unit = text.partition(" ")
             await self._waiter(client, verb, unit.strip())
-        await reader.read()  # ends when the client hangs up, or when it was answered
+        await reader.read()  # returns when the client disconnects, or after the final reply
 
     async def _ask_method(self, client: Client, text: str) -> None:
         request = json.loads(text)

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Carries out fence orders with the devices that are configured on this node (synod.fence(5)).
+"""Executes fence orders with the devices that are configured on this node (synod.fence(5)).
 
-What a device answers is reported before anything else is done with it: a node that was switched off to be
-rebooted is switched on again only after the log's owner has heard that it is off.
+A device's result is reported to the engine first. With Action=reboot, the target is switched on again only
+after the engine has received the confirmation that it is off.
 
-A device counts only after it has reported the power state of its target. The target then runs without a
-watchdog (safety rule 3.4), so a missing program or a wrong password must show before the device is needed.
+A device is relied on only after it has reported the power state of its target. The target then runs without
+a watchdog (docs/safety.md, 3.4), so a missing program or a wrong password must be detected before the device
+is needed.
 """
 
 import asyncio
@@ -22,23 +23,23 @@ from synod.host.fence.registry import FenceRegistry
 from synod.host.journal import Journal, Priority
 
 CHECK_SEC: Final = 300.0
-"""Between questions to a device that works: passwords and cables change rarely."""
+"""The interval between status queries to a working device. Passwords and cables rarely change."""
 RECHECK_SEC: Final = 15.0
-"""The same after it failed."""
+"""The interval between status queries after a query has failed."""
 
 
 class Fencer:
     """The node's fence devices."""
 
     def __init__(self, feed: Callable[[Event], None], journal: Journal, root: Path = Path("/")) -> None:
-        """Read the devices; what is wrong with a file is logged, and its device is not used."""
+        """Load the device files. An error in a file is logged, and that file's device is not used."""
         self._feed = feed
         self._journal = journal
         config = load_fence(root)
         self._register = FenceRegistry(config)
         self._targets: tuple[NodeName, ...] | None = None
         self._verdicts: dict[NodeName, str] = {}
-        """What keeps a node from being fenced, as its device last said; empty when nothing does."""
+        """For each node, the problem that the last status query found; empty if the node can be fenced."""
         self._due: dict[NodeName, float] = {}
         self._checks: dict[NodeName, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -46,10 +47,10 @@ class Fencer:
             self._complain(text)
 
     def members_are(self, members: Mapping[NodeName, bool]) -> None:
-        """Tell the node which members it could fence, whenever that changes.
+        """Start the status queries that are due, and report changes in the members that can be fenced.
 
-        ``members`` says which of them are online: only those are asked about, since a device that takes a
-        node for off that is off would prove nothing.
+        ``members`` maps each other member to whether it is online. Only online members are queried: the
+        check is that the device reports a running node as on, which an offline node cannot show.
         """
         now = asyncio.get_running_loop().time()
         covered = sorted(name for name in members if self._register.covers(name))
@@ -58,7 +59,7 @@ class Fencer:
             if name not in self._checks and self._due.get(name, now) <= now:
                 self._checks[name] = asyncio.get_running_loop().create_task(self._check(name))
         if any(name not in self._verdicts for name in online):
-            return  # the first answers are awaited
+            return  # wait for the first results
         targets = tuple(name for name in covered if not self._verdicts.get(name))
         if targets != self._targets:
             self._targets = targets
@@ -66,7 +67,7 @@ class Fencer:
 
     @property
     def questions(self) -> tuple[asyncio.Task[None], ...]:
-        """The devices that are being asked."""
+        """The status queries that are in progress."""
         return tuple(self._checks.values())
 
     async def _check(self, name: NodeName) -> None:
@@ -81,7 +82,7 @@ class Fencer:
         self._due[name] = asyncio.get_running_loop().time() + pause
 
     def fence(self, order: int, target: NodeName) -> None:
-        """Switch a node off; FenceReported follows. It does not wait for a question that hangs."""
+        """Cancel the status queries, which might hang, and switch a node off. FenceReported follows."""
         for check in self._checks.values():
             check.cancel()
         task = asyncio.get_running_loop().create_task(self._fence(order, target))

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Jobs for PID 1, and units as the node wants to see them.
+"""Sends jobs to PID 1, and reads unit states in the form that the engine uses.
 
-A job whose end was missed is reported as ``missed``, one that PID 1 may never have taken as ``unknown``,
-with the unit as it is now, never as failed.
+If the end of a job was missed, its result is ``missed``. If PID 1 may never have received the job, its
+result is ``unknown``. Both come with the unit's current state, and neither is reported as a failure.
 """
 
 import asyncio
@@ -27,24 +27,24 @@ from synod.model.unit_state import DOWN_STATES, LocalUnit, subject_of, unclear
 from synod.planner.whatif.downtime import Times
 
 RECHECK_SEC: Final = 0.05
-"""Between looks at the cgroup of a unit that is down but whose processes are not: no signal tells."""
+"""The polling interval for the cgroup of a unit that is down but still has processes. No signal exists."""
 PING_USEC: Final = Usec(USEC_PER_SEC)
-"""How long PID 1 may take to answer before somebody is told: a daemon-reload of 2,000 units takes that."""
+"""How long PID 1 may take to answer before status warns. A daemon-reload of 2,000 units takes this long."""
 PREPARED_SEC: Final = 60.0
-"""How long a unit that waits for others stays loaded."""
+"""How long a unit that waits for its providers is kept loaded."""
 PREPARED_MAX: Final = 100
-"""How many are kept so: PID 1 has 512 match rules at dbus-daemon, and needs one for each."""
+"""The maximum number of units kept loaded. Each needs one of PID 1's 512 match rules at dbus-daemon."""
 _URGENT: Final = ("synod-mirror@", "synod-bound@", "synod-hold@", WATCHDOG)
 
 
 def local_unit(state: UnitState) -> LocalUnit:
-    """Translate what PID 1 says of a unit, with a look at its cgroup when the unit is down."""
+    """Convert the state that PID 1 reports for a unit. If the unit is down, also check its cgroup."""
     populated, is_down = False, state.active_state in DOWN_STATES
     if is_down:
         try:
             populated = is_populated(state.control_group)
         except IndefiniteError:
-            populated = True  # what cannot be proved gone still counts as running
+            populated = True  # without proof that the cgroup is empty, assume that it is not
     return LocalUnit(
         unit=state.unit,
         load=state.load_state,
@@ -61,7 +61,7 @@ def local_unit(state: UnitState) -> LocalUnit:
 
 
 class JobRunner:
-    """Carries out RunJob effects and keeps looking at units that are down but not gone."""
+    """Executes RunJob effects, and polls units that are down but still have processes."""
 
     def __init__(self, manager: Manager, feed: Callable[[Event], None]) -> None:
         self._manager = manager
@@ -69,31 +69,32 @@ class JobRunner:
         self._tasks: set[asyncio.Task[object]] = set()
         self._lingering: dict[UnitName, None] = {}
         self._prepared: dict[UnitName, asyncio.Event] = {}
-        """Units that are kept loaded, and what is set when they have been started."""
+        """The units that are kept loaded, each with an event that is set after the unit's next job."""
 
     def run(self, effect: RunJob) -> None:
         """Start a job; JobDone follows."""
         self._spawn(self._run(effect))
 
     def refresh(self, effect: RefreshUnit) -> None:
-        """Read a unit, from now on; Looked follows, however long PID 1 cannot be asked."""
+        """Start a fresh read of a unit. UnitRefreshed follows, however long PID 1 is unreachable."""
         self._spawn(self._look(effect))
 
     def glance(self, unit: UnitName) -> None:
-        """Have news of a watched unit told now that would be put off; nobody waits for it."""
+        """Read a watched unit in the background, so that a deferred update is delivered now."""
         self._spawn(self.read(unit))
 
     def prepare(self, unit: UnitName) -> None:
-        """Keep a unit loaded until it was started, or has waited for longer than usual.
+        """Keep a unit loaded until it has been started, but for at most PREPARED_SEC.
 
-        No longer: what PID 1 forgets with a unit that stops is how often it was started lately.
+        The unit must not stay loaded for longer, because PID 1 resets a stopped unit's start rate counter
+        when it unloads the unit.
         """
         if unit not in self._prepared and len(self._prepared) < PREPARED_MAX:
             self._prepared[unit] = asyncio.Event()
             self._spawn(self._prepare(unit, self._prepared[unit]))
 
     async def _prepare(self, unit: UnitName, started: asyncio.Event) -> None:
-        with contextlib.suppress(SynodError):  # then the start takes longer
+        with contextlib.suppress(SynodError):  # the start then only takes longer
             await self._manager.ref_unit(unit)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PREPARED_SEC):
@@ -113,7 +114,7 @@ class JobRunner:
     async def _run(self, effect: RunJob) -> None:
         result, text = await self._outcome(effect)
         unit = await self.read(effect.unit)
-        if effect.unit in self._prepared:  # not before: dependents wait for that read
+        if effect.unit in self._prepared:  # only after the read, because dependents wait for its result
             self._prepared.pop(effect.unit).set()
         self._feed(JobDone(job=effect.job, result=result, unit=unit, text=text))
 
@@ -136,7 +137,7 @@ class JobRunner:
         return job.result, ""
 
     async def read(self, unit: UnitName) -> LocalUnit:
-        """Read a unit; one that PID 1 does not know is inactive, one that cannot be asked for is unclear."""
+        """Read a unit's state. It is inactive if PID 1 does not know it, and unclear if the query fails."""
         try:
             seen = local_unit(await self._manager.fresh_state(unit))
         except (IndefiniteError, NotConnectedError):
@@ -147,13 +148,13 @@ class JobRunner:
         return seen
 
     async def read_surely(self, unit: UnitName) -> LocalUnit:
-        """Read a unit, however long PID 1 cannot be asked."""
-        while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (nobody tells)
+        """Read a unit's state, retrying until PID 1 answers."""
+        while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (there is no signal)
             await asyncio.sleep(RECHECK_SEC)
         return seen
 
     async def stopping_since(self, unit: UnitName) -> Usec | None:
-        """Say when a unit ceased to be active, however long PID 1 cannot be asked; None if it has not."""
+        """Return when a unit last left the active state, or None. Retry until PID 1 answers."""
         while True:
             try:
                 return from_monotonic(await self._manager.active_exit(unit))
@@ -163,12 +164,12 @@ class JobRunner:
                 return None
 
     async def gated(self) -> list[UnitName]:
-        """List the units whose gates run, or are about to; raises as Bus.call() does."""
+        """List the units whose gates have a start job. Raises the errors of Bus.call()."""
         gates = await self._manager.list_units(["synod-gate@*"])
         return [subject_of(gate.unit) for gate in gates if gate.job_type == "start"]
 
     async def trouble(self) -> str:
-        """Say that nothing can be started or stopped here, because PID 1 or the way to it stands still."""
+        """Return a warning for status if PID 1 or the message bus does not answer, else ""."""
         try:
             await self._manager.ping(PING_USEC)
         except SynodError:
@@ -179,7 +180,7 @@ class JobRunner:
         return ""
 
     async def times(self, unit: UnitName) -> Times | None:
-        """Say how long a unit takes to stop and to start here; None when this node does not have it."""
+        """Return how long a unit takes to stop and to start on this node; None if it is not available."""
         try:
             properties = await self._manager.properties(unit)
         except SynodError:
@@ -187,18 +188,18 @@ class JobRunner:
         return durations(properties) if properties.get("LoadState") == "loaded" else None
 
     def latest(self, unit: LocalUnit) -> LocalUnit:
-        """Return what has been reported of a unit since it was read, or the unit as it was read."""
+        """Return the unit's most recently reported state, which may be newer than the read ``unit``."""
         state = self._manager.last_state(unit.unit)
         return unit if state is None or unit.is_unclear else local_unit(state)
 
     def seen(self, state: UnitState) -> None:
-        """Pass on what a signal brought."""
+        """Pass a state change from a signal to the engine."""
         unit = local_unit(state)
         self.linger(unit)
         self._feed(UnitObserved(unit=unit))
 
     def linger(self, unit: LocalUnit) -> None:
-        """Look again until the processes of a unit that is down are gone."""
+        """If a unit is down but still has processes, poll it until they have exited."""
         if unit.is_populated and unit.unit not in self._lingering:
             self._lingering[unit.unit] = None
             self._spawn(self._linger(unit.unit))

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What ``synodctl verify`` says of this node's units, for the journal; nothing is started or stopped for it.
+"""Runs ``synodctl verify`` on this node's units. The findings only go to the journal.
 
-In a process that gives way to all others. 1,000 units take seconds, and a thread would take them from the
-loop that renews the lease, at the agent's priority.
+The check runs in a separate process with the lowest priority. It takes seconds for 1,000 units. A thread
+would run at the agent's priority, and take that time from the loop that renews the lease.
 """
 
 import json
@@ -17,13 +17,13 @@ from synod.host.fence.process import Ended, run
 VERIFY: Final = ("/usr/bin/nice", "--adjustment=39", "/usr/bin/synodctl", "verify", "--json=short")
 VERIFY_SEC: Final = 600.0
 FINDINGS_BYTES_MAX: Final = 16 << 20
-"""Some remarks on each of 10,000 units."""
+"""The limit on the output, which is enough for several findings on each of 10,000 units."""
 
 _logger: Final = logging.getLogger(__name__)
 
 
 async def lint(argv: Sequence[str] = VERIFY, seconds: float = VERIFY_SEC) -> list[Finding]:
-    """Return errors and warnings; none when the check fails, which is logged. Cancelling ends it."""
+    """Return the errors and warnings. If the check fails, log that and return none. Cancelling ends it."""
     try:
         ended = await run(
             argv, stdin="", environment={"PATH": os.defpath}, seconds=seconds, kept=FINDINGS_BYTES_MAX

@@ -4,8 +4,8 @@
 Annotations are read from the files that PID 1 has loaded (FragmentPath and DropInPaths), not from whatever
 is on disk: an annotation is not in force before the generator has gated its unit.
 
-The monitor also warns when a daemon-reload takes almost long enough to reset this node (safety rule 3.2).
-PID 1 processes no watchdog pings while it reloads, and a reload takes much longer on a busy machine.
+The monitor also warns when a daemon-reload takes almost long enough to reset this node (docs/safety.md,
+3.2). PID 1 processes no watchdog pings while it reloads, and a reload takes much longer on a busy machine.
 """
 
 import asyncio
@@ -41,32 +41,36 @@ from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pending_of, subject_of
 
 MARGIN: Final = 3
-"""How many reloads have to fit into a lease."""
+"""The number of daemon-reloads that must fit into a lease."""
 KNOW_SEC: Final = 3.0
-"""How long a question about an unknown instance may be held up; without its annotation it is refused."""
+"""How long a request for a new template instance waits for the annotation. Without it, the request fails."""
 TOGETHER: Final = 8
-"""Units that PID 1 is asked about at the same time; somebody's start waits for no more than these."""
+"""The number of concurrent unit queries to PID 1. A start job waits behind at most this many."""
 LINT_SEC: Final = 1.0
-"""How long annotations stand before they are checked: reloads come in rows."""
+"""How long annotations must stay unchanged before they are checked. Reloads often come in bursts."""
 MENTION_ROUNDS_MAX: Final = 8
-"""Instances that name instances that name instances: a template may name itself without end."""
+"""The maximum depth to which template instances name further instances. The chain could be endless."""
 
 _ReadT = TypeVar("_ReadT")
 _logger = logging.getLogger(__name__)
 
 
 class Reloads:
-    """``lease`` returns the length of this node's lease, or None if no watchdog depends on it."""
+    """Measures daemon-reloads, and warns if they are too slow for the lease.
+
+    ``lease`` returns the length of this node's lease, or None if no watchdog depends on it.
+    """
 
     def __init__(self, journal: Journal, lease: Callable[[], Usec | None]) -> None:
         self._journal = journal
         self._lease = lease
         self._began: Usec | None = None
         self._advised = 0
-        """The longest lease that this agent has advised, in seconds: reloads come in rows."""
+        """The longest lease advised so far, in seconds. It avoids repeated warnings in a burst of reloads.
+        """
 
     def note(self, now: Usec, *, is_reloading: bool) -> None:
-        """Take the signal Reloading of org.freedesktop.systemd1(5)."""
+        """Handle the signal Reloading of org.freedesktop.systemd1(5)."""
         began, self._began = self._began, now if is_reloading else None
         lease = self._lease()
         if is_reloading or began is None or lease is None or MARGIN * (now - began) <= lease:
@@ -87,7 +91,7 @@ class Reloads:
 
 
 class UnitMonitor:
-    """Observes PID 1 and keeps the node informed."""
+    """Observes PID 1, and reports unit states and annotations to the engine."""
 
     def __init__(
         self,
@@ -108,32 +112,32 @@ class UnitMonitor:
         self._feed = feed
         self._reloads = reloads
         self._defaults = defaults
-        """What annotations say that do not say it themselves (synod.conf(5))."""
+        """The defaults from synod.conf(5) for keys that an annotation does not set."""
         self._watched: dict[UnitName, None] = {}
         self._charges: tuple[UnitName, ...] = ()
         self._mentioned: dict[UnitName, None] = {}
-        """Instances of templates that somebody named; PID 1 need not have loaded them here."""
+        """Template instances that a client, the log or a spec has named. PID 1 may not have loaded them."""
         self._is_about_to_watch = False
-        """Whether annotations are being read: what has to be watched is looked at after that."""
+        """Whether annotations are being read. The set of watched units is updated afterwards."""
         self._reading = asyncio.Lock()
         self._reread = asyncio.Event()
         self._problems: dict[str, None] = {}
         self.called_off = asyncio.Event()
-        """Set when a shutdown was cancelled that had begun."""
+        """Set when a shutdown that had begun is canceled."""
 
     def reread(self) -> None:
-        """Read the annotations anew, soon."""
+        """Schedule another read of the annotations."""
         self._reread.set()
 
     def mention(self, units: Iterable[UnitName]) -> None:
-        """Take note of the units that the cluster knows: instances of annotated templates are annotated."""
+        """Record the template instances among the log's units. Their template may be annotated here."""
         new = [unit for unit in units if split_name(unit).instance and unit not in self._mentioned]
         self._mentioned |= dict.fromkeys(new)
         if new:
             self._reread.set()
 
     async def know(self, unit: UnitName) -> None:
-        """Read the annotation of an instance that is named for the first time, before it is decided upon."""
+        """Read the annotation of a template instance on its first mention, before the engine decides."""
         if unit in self._mentioned or not split_name(unit).instance:
             return
         self._mentioned[unit] = None
@@ -147,32 +151,32 @@ class UnitMonitor:
             self._reread.set()
 
     def accompany(self, charges: tuple[UnitName, ...]) -> None:
-        """Watch units to their end for which this node answers, annotated or not."""
+        """Keep watching the units that this node is responsible for, even without their annotations."""
         self._charges = charges
         if not self._is_about_to_watch and any(unit not in self._watched for unit in charges):
             self._reread.set()
 
-    # What PID 1 tells
+    # Signals from PID 1
 
     def on_connected(self) -> None:
-        """Read everything: what happened meanwhile is unknown."""
+        """Read everything again, because signals may have been missed."""
         self._reread.set()
 
     def on_disconnected(self) -> None:
-        """Wait for the bus to come back; nothing is concluded from its silence."""
+        """Do nothing. A lost bus connection allows no conclusion about the units."""
 
     def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
-        """Pass a change on."""
+        """Pass on the state change of a watched unit."""
         if unit in self._watched:
             self.jobs.seen(state)
 
     def on_job_new(self, unit: UnitName) -> None:
-        """Tell of a gate that is likely to ask."""
+        """Report a gate's new job, because the gate is likely to send a request soon."""
         if unit.startswith("synod-gate@"):
             self._feed(GateQueued(unit=subject_of(unit)))
 
     def on_job_removed(self, job: JobResult) -> None:
-        """Leave jobs to those who wait for them, but for those that came to nothing."""
+        """Report a watched unit's job that was canceled or timed out. Other results go to their callers."""
         if job.result in ("canceled", "timeout") and job.unit in self._watched:
             self._feed(JobDropped(unit=job.unit, is_late=job.result == "timeout"))
 
@@ -183,16 +187,16 @@ class UnitMonitor:
             self._reread.set()
 
     def on_boot_over(self) -> None:
-        """Let gates wait from now on."""
+        """Record the end of the boot, after which gates wait for the cluster."""
         self._gate_files.mark_booted()
         self._feed(BootOver())
 
     def on_stopping(self) -> None:
-        """Note a shutdown that did not begin with the drain."""
+        """Report a shutdown, which may not have begun with the stop of the drain service."""
         self._feed(ShutdownBegun())
 
     def on_staying(self) -> None:
-        """Have the agent begin anew: the cluster takes this node for one that goes."""
+        """Make the agent re-execute itself, because the cluster still regards this node as leaving."""
         self.called_off.set()
 
     # Annotations
@@ -200,7 +204,7 @@ class UnitMonitor:
     async def keep_read(self) -> None:
         """Read the annotations whenever they may have changed, until cancelled.
 
-        Each annotation costs PID 1 some ms, so there should be a node that receives the result.
+        Each annotation costs PID 1 a few milliseconds, so call this only when an engine can use the result.
         """
         await self._reread.wait()
         # A watchdog that the previous agent left armed cannot wait until a thousand annotations are read.
@@ -233,7 +237,7 @@ class UnitMonitor:
             self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
         specs = await self._specs()
         exclusive = [spec.unit for spec in specs if spec.is_exclusive]
-        # For 1,000 new units the disk takes seconds: on the loop they would cost this node its lease.
+        # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.
         fallbacks = await asyncio.to_thread(self._generated.set_fallbacks, exclusive)
         if check.needs_reload or fallbacks.removed:
             await self.manager.daemon_reload()
@@ -241,7 +245,7 @@ class UnitMonitor:
         self._feed(SpecsLoaded(specs=tuple(specs), units=await self._read_units()))
 
     async def _specs(self) -> list[UnitSpec]:
-        """Read all annotations, and those of the instances that they name."""
+        """Read all annotations, including those of the template instances that they name."""
         found: dict[UnitName, UnitSpec | None] = {}
         host = replace(host_below(Path("/")), defaults=self._defaults)
         loaded = {row.unit for row in await self.manager.list_units(["*"]) if row.load_state == "loaded"}
@@ -256,7 +260,7 @@ class UnitMonitor:
         return [spec for spec in found.values() if spec is not None]
 
     async def _annotated(self) -> list[UnitName]:
-        """List the units that the generator gated; of a template, the instances loaded or mentioned."""
+        """List the units that the generator gated; for a template, its loaded or mentioned instances."""
         names = self._generated.units() or ()
         templates = [name for name in names if "@." in name]
         patterns = [name.replace("@.", "@*.") for name in templates]
@@ -281,7 +285,7 @@ class UnitMonitor:
         self._complain((str(finding), finding.unit) for finding in await lint())
 
     def _complain(self, problems: Iterable[tuple[str, str | None]]) -> None:
-        """Write each problem once, not at every reload."""
+        """Log each problem once, not at every reload."""
         for text, unit in problems:
             if text not in self._problems:
                 self._problems[text] = None
@@ -318,9 +322,9 @@ class UnitMonitor:
     async def _read_units(self) -> tuple[LocalUnit, ...]:
         """Read every watched unit that PID 1 has loaded; the others are inactive."""
         listed = [row.unit for row in await self.manager.list_units(["*"]) if row.unit in self._watched]
-        # A grant ends with a unit that was seen to be down, not with one that was not seen.
+        # Also read the charges that are not listed: a grant ends only when its unit was seen to be down.
         read = await _read_each(list(dict.fromkeys([*listed, *self._charges])), self.jobs.read)
-        # What changed since its own read has been reported: told now, the read would be old news.
+        # A change after a unit's read was already reported. Use that state, because the read is older.
         return tuple(map(self.jobs.latest, read))
 
 

@@ -2,15 +2,15 @@
 """Pings the node's watchdog, and resets the machine if PID 1 fails to do so when the watchdog expires.
 
 The watchdog is the WatchdogSec= timer of a unit with a single process. sd_notify(3) lets a privileged
-process send on behalf of another one, so that unit needs no program of ours, and a ping is one datagram: no
-job and no journal line. A PID 1 that resumes after a stall would take queued pings for fresh ones. The agent
-therefore pings only after PID 1 has shown that it reads its socket (safety rule 3.6), and each ping carries
-the remaining lease time. The agent asks PID 1 once for the process id: over the message bus, or with
-systemctl(1), which needs no bus, if the bus is stalled.
+process send on behalf of another process, so that unit needs no program of ours, and a ping is one datagram:
+no job and no journal line. A PID 1 that resumes after a stall would take queued pings for fresh pings. The
+agent therefore pings only after PID 1 has shown that it reads its socket (docs/safety.md, 3.6), and each
+ping carries the remaining lease time. The agent queries PID 1 once for the process id: over the message bus,
+or with systemctl(1), which needs no bus, if the bus is stalled.
 
 After a crash PID 1 freezes for ever ("Freezing execution") while all services keep running, and its timers
 never fire. The fallback detects this, because the unit's process outlives the watchdog's deadline, and
-resets the machine itself (safety rule 3.3).
+resets the machine itself (docs/safety.md, 3.3).
 """
 
 import asyncio
@@ -36,29 +36,29 @@ from synod.log.runtime.clock import now
 OVERDUE_SEC: Final = 0.3
 """Allowance after expiry for a late timer of PID 1 and its kill. Other nodes wait 0.5 s longer."""
 TOLD_SEC: Final = 0.05
-"""How long the journal may take to hear of it."""
+"""How long the reset waits for its message to be written to the journal."""
 RB_AUTOBOOT: Final = 0x01234567
 
 _logger: Final = logging.getLogger(__name__)
 NOTIFY_SOCKET: Final = Path("/run/systemd/notify")
 SYSTEMCTL: Final = ("/usr/bin/systemctl", "show", "--property=MainPID", "--value", WATCHDOG)
 BUS_SEC: Final = 0.08
-"""How long the bus may take before PID 1 is asked without it."""
+"""How long to wait for the bus before querying PID 1 with systemctl."""
 SYSTEMCTL_SEC: Final = 2.0
 BARRIER_SEC: Final = 1.0
-"""After this long PID 1 is asked anew whether it reads."""
+"""The timeout of the check that PID 1 reads its socket. The check is then repeated."""
 RETRY_SEC: Final = 0.01
-"""Between two attempts while the queue of PID 1's socket is full."""
+"""The interval between attempts while the queue of PID 1's socket is full."""
 PINGS_PER_QUERY: Final = 10
 """Pings, two a second, between two queries on the bus; an unanswered query is reported."""
 SILENCE: Final = "units keep running, but the cluster cannot start or stop units on this node."
 
 
 def reset_machine() -> None:
-    """Restart at once, as reboot(2) does: without a stop, and without writing back what is cached."""
+    """Reset the machine immediately with reboot(2), without stopping units or syncing file systems."""
     text = "The lease of this node has expired, but PID 1 did not reset the node. Resetting it now."
     teller = threading.Thread(target=_logger.critical, args=(text,), daemon=True)
-    teller.start()  # who writes the journal may stand still as well
+    teller.start()  # in a thread, because journald may be stalled as well
     teller.join(TOLD_SEC)
     ctypes.CDLL(None).reboot(RB_AUTOBOOT)
 
@@ -76,7 +76,7 @@ class WatchdogFallback:
 
     @property
     def pid(self) -> int:
-        """The process that is followed; 0 when there is none, or it has ended."""
+        """The pid of the tracked process; 0 if there is none, or if it has exited."""
         if self._process is None:
             return 0
         ends = select.poll()
@@ -84,7 +84,7 @@ class WatchdogFallback:
         return 0 if ends.poll(0) else self._pid
 
     def pinged(self, pid: int, seconds: float) -> None:
-        """Expect the watchdog's process to end in so many seconds, unless another ping follows."""
+        """Expect the watchdog's process to end in ``seconds``, unless another ping follows."""
         if self._timer is not None:
             self._timer.cancel()
         self.follow(pid)
@@ -132,14 +132,14 @@ class WatchdogPinger:
         self._systemctl = systemctl
         self._fallback = fallback
         self._asked: asyncio.Task[None] | None = None
-        """The last question on the bus."""
+        """The last query on the bus."""
         self._feeds = 0
-        """Since the bus has answered."""
+        """The number of pings since the bus last answered."""
         self._until = Usec(0)
         self._feeding: asyncio.Task[None] | None = None
 
     def ping(self, until: Usec) -> None:
-        """Postpone the reset to ``until`` as soon as PID 1 listens; a waiting ping takes this deadline."""
+        """Postpone the reset to ``until`` once PID 1 reads its socket. A waiting ping uses this deadline."""
         self._until = until
         if self._feeding is None or self._feeding.done():
             self._feeding = asyncio.get_running_loop().create_task(self._feed())
@@ -167,7 +167,7 @@ class WatchdogPinger:
             return False
 
     async def _find_process(self) -> int:
-        """Ask PID 1 for the watchdog's process, on the bus if it responds; 0 if no process is known."""
+        """Query PID 1 for the watchdog's pid, on the bus if it responds. Return 0 if the pid is unknown."""
         await asyncio.wait((self._question(),), timeout=BUS_SEC)
         if self._feeds and not self._fallback.pid:
             with contextlib.suppress(OSError, ValueError):

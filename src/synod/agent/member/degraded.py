@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A member that has lost its memory: its log or its keys are gone, damaged, or another node's.
+"""Degraded mode: the agent of a member whose log or keys are missing, damaged, or another node's.
 
-It may have forgotten a vote or an acknowledged entry, so it opens no log and no stream. To the others it is
-a node whose agent is away.
+The node may have forgotten a vote or an acknowledged entry, so it opens no log and no stream. To the other
+nodes it looks like a node whose agent is not running.
 
-Law 1: no exclusive unit starts here, not even by Restart=.
+Law 1: no exclusive unit starts on this node, not even by Restart=.
 Law 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine, because
-       nothing renews the lease. Without a watchdog they keep running: the other nodes know that (unmanaged),
-       or have a fence device.
+       nothing renews the lease. Without a watchdog they keep running: the other nodes know that the node is
+       unmanaged, or have a fence device for it.
 """
 
 import asyncio
@@ -26,18 +26,18 @@ from synod.host.runtime_files import GateFiles
 from synod.host.systemd.manager import Manager
 
 STOP_SEC: Final = 300.0
-"""How long units may take to stop before ``leave`` gives up, as that of a member."""
+"""How long units may take to stop before ``leave`` gives up. A working member has the same limit."""
 
 _logger = logging.getLogger(__name__)
 
 
 class DegradedMode:
-    """Looks after what runs here until the administrator decides."""
+    """Keeps this node's units safe until an administrator repairs the node or makes it leave."""
 
     def __init__(self, reason: str, gate_files: GateFiles, manager: Manager, jobs: JobRunner) -> None:
-        """Revoke every start of an exclusive unit; raise StorageError if that fails."""
+        """Block all starts of exclusive units. Raises StorageError if that fails."""
         self.reason: Final = reason
-        """One line: what is lost, and what to do."""
+        """A single line that describes the problem and its solution."""
         self._gate_files = gate_files
         self._manager = manager
         self._jobs = jobs
@@ -46,14 +46,15 @@ class DegradedMode:
         gate_files.remove_lease()
 
     def feed(self, event: Event) -> None:
-        """Learn which units are exclusive; nothing else matters here."""
+        """Record which units are exclusive, and ignore all other events."""
         if isinstance(event, SpecsLoaded):
             self._exclusive = {spec.unit: spec.is_exclusive for spec in event.specs}
             self._has_read.set()
 
     def answer(self, client: Client, verb: str) -> None:
-        """Answer a waiter: nothing starts, and nothing that stops is held up."""
-        if verb in ("place", "want") and self._gate_files.is_booted:  # a boot goes on without (rule 4.3)
+        """Reply to a waiter immediately: refuse a start, and let a stop proceed."""
+        # During the boot, succeed instead, so that PID 1 skips the unit (docs/safety.md, 4.3).
+        if verb in ("place", "want") and self._gate_files.is_booted:
             client.answer(ExitStatus.FAILURE, self.reason)
         else:
             client.answer(ExitStatus.SUCCESS)
@@ -70,7 +71,7 @@ class DegradedMode:
     async def clear(self) -> None:
         """Stop all exclusive units, then disarm the watchdog; raise TimedOutError if they do not stop."""
         await self._has_read.wait()
-        # A grant without an annotation is one of a unit that was annotated when it started.
+        # A grant file without an annotation belongs to a unit that was annotated when it started.
         units = {**dict.fromkeys(self._gate_files.grants(), True), **self._exclusive}
         try:
             async with asyncio.timeout(STOP_SEC), asyncio.TaskGroup() as tasks:
@@ -81,10 +82,10 @@ class DegradedMode:
         await self._manager.stop_unit(WATCHDOG, urgent=True)
 
     async def _stop(self, unit: UnitName) -> None:
-        """Close the gate, then stop the unit until nothing of it is left (safety rule 2.2)."""
+        """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""
         self._gate_files.remove_grant(unit)
         while not (seen := await self._jobs.read_surely(unit)).is_gone:
             if not seen.is_still:
-                with suppress(SynodError):  # it is read again, whatever became of the job
+                with suppress(SynodError):  # the unit is read again, whatever the job's result
                     await self._manager.stop_unit(unit, urgent=True)
             await asyncio.sleep(RECHECK_SEC)

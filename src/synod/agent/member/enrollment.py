@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Enrollment: a machine initializes a cluster, joins an existing one, or admits other machines.
+"""Enrollment: a machine initializes a cluster, joins an existing cluster, or admits other machines.
 
-Also chooses the address of this machine that its peers should use, and words the notes in which init and
-join tell the administrator what the cluster cannot do yet.
+This module also chooses the address that peers use for this machine, and has the notes with which init and
+join warn the administrator about the cluster's current limits.
 """
 
 import socket
@@ -43,19 +43,19 @@ PAIR_NOTE: Final = (
     "cannot take over its units. To tolerate the loss of either node, add a third node or a witness "
     "(--role witness), or give each node a fence device for the other (synod.fence(5))."
 )
-"""Two nodes cannot take over from each other without a witness or a device (safety rule 7.4)."""
+"""Two nodes cannot take over from each other without a witness or a device (docs/safety.md, 7.4)."""
 UNHEARD_NOTE: Final = (
     "This node has not received the cluster's log yet, and starts no annotated unit until then. "
     "Check that the other nodes can reach its port, and run: synodctl status"
 )
 _ANYWHERE = "192.0.2.1"
-"""A documentation address (RFC 5737): asking for the route to it sends nothing."""
+"""A documentation address (RFC 5737). Looking up the route to it sends no packet."""
 
 
 def found(
     files: MembershipFiles, cluster: str, node: NodeName, address: str, port: int, log: str
 ) -> Membership:
-    """Make keys for a new cluster of one node; the marker is the caller's to write."""
+    """Create and save the keys of a new cluster. The caller must save the returned membership."""
     if not is_node_name(cluster) or len(cluster) > CLUSTER_NAME_LENGTH_MAX:
         raise UsageError(f"'{cluster}' is not a cluster name; use letters, digits and hyphens")
     authority = create_authority(cluster)
@@ -77,7 +77,7 @@ async def ask_in(
     files: MembershipFiles, node: NodeName, host: str, port: int, token_text: str, role: str,
     address: str, own_port: int, log: str,
 ) -> Membership:  # fmt: skip
-    """Spend a token at a member, and keep what it answers."""
+    """Send a join request to a member, save the keys in its reply, and return the membership."""
     token = parse_token(token_text)
     key = create_key()
     request = JoinRequest(
@@ -122,14 +122,14 @@ class Admitter(Protocol):
     """The part of the running member that JoinAuthorizer uses."""
 
     async def admit(self, request: Admit) -> None:
-        """Commit an admission; raise SynodError with the reason."""
+        """Commit the admission of a node. Raises SynodError with the reason if that fails."""
 
     def members(self) -> tuple[Member, ...]:
-        """List all members, the new one included."""
+        """List all members, including the new member."""
 
 
 class JoinAuthorizer:
-    """Lets nodes in: issues the certificate, and spends the token through the log."""
+    """Admits joining nodes: issues the certificate, and consumes the token through the log."""
 
     def __init__(self, files: MembershipFiles, membership: Membership, admit: Admitter) -> None:
         self._files = files
@@ -138,7 +138,7 @@ class JoinAuthorizer:
         self._admitted: dict[tuple[str, NodeName, bytes], JoinReply] = {}
 
     async def authorize(self, request: JoinRequest) -> JoinReply:
-        """Answer a join; the same request again gets the same answer, for its first answer may be lost."""
+        """Reply to a join request. A retry gets the same reply, as the first may have been lost."""
         key = (request.token_id, request.node, request.request_pem)
         if key in self._admitted:
             return self._admitted[key]
@@ -178,14 +178,18 @@ def _wire(member: Member) -> WireMember:
 
 
 def note_of_join(membership: Membership, role: str) -> str:
-    """Return what a node that has joined is told; mostly nothing."""
+    """Return the note for a node that has just joined. Only a cluster of two nodes has a note."""
     if len(membership.members) != PAIR:
         return ""
     return WITNESS_NOTE if role == RequestedRole.WITNESS else PAIR_NOTE
 
 
 def own_address(towards: str | None) -> str:
-    """Return the local address that packets to a host leave with; without a host, to anywhere."""
+    """Return the source address for packets to a host, or for the default route if ``towards`` is None.
+
+    Without a route, use the address of this machine's host name. Raises UsageError if there is no address
+    other than a loopback address.
+    """
     host = towards or _ANYWHERE
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:

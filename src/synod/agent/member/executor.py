@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Executes the node's effects, one line for each kind, in the order in which the node returned them."""
+"""Executes the engine's effects in the order in which the engine returned them."""
 
 from collections.abc import Callable
 from typing import Protocol, assert_never
@@ -19,20 +19,20 @@ from synod.log.protocol.effects import Ask, Persist
 
 
 class Clients(Protocol):
-    """Whoever asked the node something."""
+    """The receiver of the engine's replies to requests."""
 
     def answer(self, client: int, status: int, text: str) -> None:
-        """Say the last word."""
+        """Send the final reply."""
 
     def status(self, client: int, text: str) -> None:
-        """Say what is being waited for."""
+        """Send a status line, which describes the reason for the wait."""
 
     def extend(self, client: int, span: Usec) -> None:
-        """Give more time."""
+        """Extend the timeout of a waiter's unit."""
 
 
 class Executor:
-    """Carries out what one node asks for."""
+    """Passes each effect to the component that executes it."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Executor:
         self._log_closed = log_closed
 
     def perform(self, effect: effects.Effect) -> None:  # noqa: C901 (a table, one line per kind)
-        """Carry out one effect, or set it going."""
+        """Execute an effect, or start executing it in the background."""
         match effect:
             case Persist() | Ask():
                 self._log.perform(effect)

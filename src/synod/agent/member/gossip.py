@@ -42,24 +42,24 @@ from synod.net.sealed import Opener, Sealer, new_session
 from synod.net.streams import PeerAddress
 
 OLD_KEY_SEC: Final = 60.0
-"""How long a key is accepted that seals no more: longer than a stream takes to come back."""
+"""How long a replaced key is still accepted. This is longer than a stream takes to reconnect."""
 
 _logger = logging.getLogger(__name__)
 
 Offer = Callable[[NodeName, bytes], None]
-"""Hands bytes to a peer on its stream, or drops them."""
+"""Sends bytes to a peer on its stream, or drops them if there is no stream."""
 TICK_SEC_MIN: Final = 0.001
-"""A deadline that is already due is met in the next turn of the loop, not in this one."""
+"""The shortest timer. An expired deadline is handled in a later iteration of the loop."""
 
 
 
 Heard = Callable[[NodeName], float | None]
-"""Says when a peer's stream last showed a sign of life, by the loop's clock; None without a stream."""
+"""Returns the loop time of the last activity on a peer's stream; None without a stream."""
 UNKNOWN: Final = "unknown"
 
 
 class GossipKeyring:
-    """What seals and opens this node's packets."""
+    """The keys that seal and open this node's packets, and their exchange with peers."""
 
     def __init__(self, node: NodeName, keys: Keychain, offer: Offer) -> None:
         self.sealer: Final = Sealer(keys.keyring, node, new_session())
@@ -67,15 +67,18 @@ class GossipKeyring:
         self._keys = keys
         self._offer = offer
         self._since: float | None = None
-        """Since when the present ring is in use here, by the loop's clock; None before the first look."""
+        """The loop time since which the current key ring is in use; None until first needed."""
 
     def stream_began(self, peer: NodeName) -> None:
-        """Tell a peer that is proved to be there; its clock may have been set back, its ring be older."""
+        """Send the key ring to a peer that has just authenticated, because its ring may be older.
+
+        Also reset the peer's replay protection, because its clock may have been set back.
+        """
         self.opener.forget(peer)
         self._offer(peer, self._keys.offer)
 
     def offered(self, peer: NodeName, data: bytes) -> None:
-        """Take a newer ring; whoever told it tells the others as well."""
+        """Use a peer's key ring if it is newer. The sender also sends it to the other nodes."""
         try:
             is_news = self._keys.take(data)
         except MalformedError as error:
@@ -85,13 +88,13 @@ class GossipKeyring:
             self._use()
 
     def renew(self, peers: Iterable[NodeName], removal: int) -> None:
-        """Replace the key if it is older than the last removal: somebody has it who is gone."""
+        """Replace the key if it is older than the last removal, because the removed member has it."""
         if self._keys.removal < removal:
             self._keys.renew(removal)
             self._spread(peers)
 
     def retire(self, peers: Iterable[NodeName]) -> None:
-        """Drop the key before this one when it is time; called now and then."""
+        """Drop the previous key after OLD_KEY_SEC. Call this periodically."""
         now = asyncio.get_running_loop().time()
         self._since = now if self._since is None else self._since
         if self._keys.has_old_key and now - self._since >= OLD_KEY_SEC:
@@ -122,7 +125,7 @@ class GossipService:
         journal: Journal,
         facts: Mapping[str, str],
     ) -> None:
-        """Prepare, without I/O; ``facts`` are what everybody is to know of this node."""
+        """Initialize without I/O. ``facts`` describe this machine, and are gossiped to all members."""
         self._node = node
         self._facts = dict(facts)
         self._keys = keys
@@ -137,10 +140,10 @@ class GossipService:
         self._is_running = False
         self._timer: asyncio.TimerHandle | None = None
         self.malformed = 0
-        """Packets of members that say nothing this version understands."""
+        """The number of packets from members that this version could not decode."""
 
     def start(self, address: str, port: int) -> None:
-        """Begin, on "" meaning everywhere; raise SynodError when the port is taken."""
+        """Start listening; "" means all addresses. Raises SynodError if the port is in use."""
         self._endpoint.start(address, port)
         self._is_running = True
         self._feed(PeerFacts(peer=self._node, facts=tuple(self._facts.items())))
@@ -148,7 +151,7 @@ class GossipService:
             self._step(events.SetAttribute(name=name, value=value))
 
     def stop(self) -> None:
-        """Announce the departure to a few members, who pass it on, and stop; a no-op if not started."""
+        """Announce the departure to a few members, which pass it on, and stop. A no-op if not started."""
         if self._is_running:
             self._step(events.Leave())
             self._step(events.Tick())
@@ -164,7 +167,7 @@ class GossipService:
 
     @property
     def figures(self) -> dict[str, int | dict[str, int]]:
-        """What was dropped, and how far this node mistrusts itself: for admins, who look for a cause."""
+        """Diagnostics for administrators: the counts of dropped packets, and the local health score."""
         rejected: Counter[str] = Counter({kind.value: n for kind, n in self._endpoint.rejected.items()})
         rejected["not understood"] = self.malformed
         return {
@@ -173,10 +176,10 @@ class GossipService:
             "rejected": {kind: count for kind, count in sorted(rejected.items()) if count},
         }
 
-    # What the streams tell
+    # Events from the streams
 
     def members_are(self, peers: Mapping[NodeName, PeerAddress]) -> None:
-        """Gossip with exactly these from now on."""
+        """Set the members to gossip with."""
         others = {name: peer for name, peer in peers.items() if name != self._node}
         self._endpoint.set_peers(others)
         for name in [name for name in self._members if name not in others]:
@@ -188,20 +191,20 @@ class GossipService:
                 self._step(events.MemberAdded(name=name))
 
     def stream_began(self, peer: NodeName) -> None:
-        """Note a proved stream."""
+        """Handle a new authenticated stream."""
         self._keys.stream_began(peer)
         self._step(events.StreamHeard(peer=peer))
 
     def stream_ended(self, peer: NodeName) -> None:
-        """Note a loss: the peer is asked at once."""
+        """Handle a lost stream. The peer is probed immediately."""
         self._step(events.StreamLost(peer=peer))
 
     def keys_offered(self, peer: NodeName, data: bytes) -> None:
-        """Take the keys that a peer has."""
+        """Handle a key ring received from a peer."""
         self._keys.offered(peer, data)
 
     def own_link_changed(self, is_up: bool) -> None:
-        """Accuse nobody while this node's own link is down."""
+        """Handle a change of this node's own link. While it is down, this node suspects no peer."""
         self._step(events.LinkMonitor(is_up=is_up))
         self._feed(OwnLinkChanged(is_up=is_up))
 
@@ -264,7 +267,7 @@ class GossipService:
             case effects.DatagramsBlocked(peer=peer, is_blocked=is_blocked):
                 self._report_blocked(peer, is_blocked=is_blocked)
             case _:
-                pass  # the node's business, or nobody's
+                pass  # passed to the engine above, or not needed
 
     def _report_blocked(self, peer: NodeName, *, is_blocked: bool) -> None:
         text = (

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whether the link over which the others reach this node is up, as the kernel says (rtnetlink(7)).
+"""Monitors whether the network link over which peers reach this node is up (rtnetlink(7)).
 
-Any change of links or addresses is only a reason to look again, so a lost notification costs nothing once
-the next one comes. Looking takes place in a thread: pyroute2 waits for the kernel's answer, and newer
-versions of it run an event loop of their own. Where no interface ever had the node's address, as behind a
-translating gateway, nothing is known and the link counts as up.
+Any change of links or addresses only triggers a new query, so the next notification makes up for a lost
+notification. The query runs in a thread: pyroute2 blocks until the kernel answers, and newer versions run
+their own event loop. If no interface ever had the node's address, as behind NAT, the link is assumed to be
+up.
 
-The thread imports pyroute2 as well, and not at once: that is a fifth of what an agent has to load, and one
-that has just been started has a lease to renew first.
+The thread also imports pyroute2, after a delay. That import is a fifth of the agent's load time, and an
+agent that has just started must renew its lease first.
 """
 
 import asyncio
@@ -22,13 +22,13 @@ _RUNNING: Final = 0x1 | 0x40
 """IFF_UP, and IFF_RUNNING: there is a carrier (netdevice(7))."""
 _BYTES_MAX: Final = 64 << 10
 _HEAD_START_SEC: Final = 3.0
-"""What the rest of the agent has before the first look."""
+"""The delay before the first query, during which the rest of the agent starts."""
 
 _logger = logging.getLogger(__name__)
 
 
 class LinkMonitor:
-    """Watches the interface that has an address."""
+    """Monitors the interface that has a given address, and calls ``changed`` when its state changes."""
 
     def __init__(self, address: str, changed: Callable[[bool], None]) -> None:
         self._address = address
@@ -38,7 +38,7 @@ class LinkMonitor:
         self._is_up = True
 
     async def run(self) -> None:
-        """Watch until cancelled; what cannot be watched counts as up."""
+        """Monitor the link until cancelled. A link that cannot be monitored is assumed to be up."""
         loop = asyncio.get_running_loop()
         try:
             kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
@@ -63,7 +63,7 @@ class LinkMonitor:
             while kernel.recv(_BYTES_MAX):
                 pass
         except OSError:
-            pass  # nothing more, or more than the buffer held: looked at anyway
+            pass  # no more data, or a buffer overflow; the link is queried in either case
 
     async def _look(self) -> None:
         try:
@@ -81,9 +81,9 @@ class LinkMonitor:
 
 
 def is_running(address: str) -> bool | None:
-    """Say whether the interface with an address is up and has a carrier; None when there is none.
+    """Return whether the interface with an address is up and has a carrier; None if no interface has it.
 
-    Waits for the kernel. Raises OSError.
+    Blocks until the kernel answers. Raises OSError.
     """
     from pyroute2 import IPRoute
     from pyroute2.netlink.exceptions import NetlinkError

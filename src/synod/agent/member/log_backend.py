@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Where a member's log is: on the disks of the nodes, or in an etcd.
+"""Opens a member's log, which is kept either on the disks of the nodes or in etcd.
 
-The choice is the cluster's, made when it was founded, and recorded with the membership; synod.conf(5) says
-what a new cluster is to have, and how etcd is reached.
+The backend is a property of the cluster. It is chosen by ``synodctl init`` and recorded in the membership.
+synod.conf(5) sets the backend for a new cluster, and how to reach etcd.
 """
 
 import logging
@@ -34,8 +34,10 @@ from synod.net.sockets import explain
 PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}
 
 ETCD_LEASE: Final = LeaseTiming(stop_percent=70)
-"""Leases where an etcd keeps the log. Both leaders may be lost at once, etcd's and ours, and are replaced
-one after the other: that must not stop units on nodes that live. What is left is for the orderly stop.
+"""The lease timing with etcd, in which exclusive units stop later than with the embedded log.
+
+etcd's leader and Synod's leader may be lost together, and are then replaced one after the other. That must
+not stop units on the surviving nodes. The rest of the lease remains for the orderly stop.
 """
 
 
@@ -47,17 +49,17 @@ class Log(Protocol):
 
     @property
     def lease(self) -> LeaseTiming:
-        """How long exclusive units go on when nobody confirms that they may."""
+        """The lease timing: how long exclusive units keep running without a renewal."""
 
     @property
     def core(self) -> LogCore:
-        """What decides about it, before its first step."""
+        """The log's state machine, before its first step."""
 
     def perform(self, effect: Persist | Ask) -> None:
-        """Carry out what the core asks for; an event follows."""
+        """Execute an effect of the state machine. An event with the result follows."""
 
     async def close(self) -> None:
-        """Finish what is queued, then close."""
+        """Finish the queued writes, then close the log."""
 
 
 def open_log(
@@ -68,14 +70,14 @@ def open_log(
     *,
     is_new: bool,
 ) -> Log:
-    """Open the log of a member; ``is_new`` if it has none yet. Raises ConfigError, StorageError."""
+    """Open a member's log, or create it if ``is_new``. Raises ConfigError or StorageError."""
     if membership.log == ETCD:
         return LogInEtcd(settings, files, membership, feed, is_new=is_new)
     return LogOnDisk(settings, files, membership, feed, is_new=is_new)
 
 
 def contradiction(settings: Settings, membership: Membership) -> str:
-    """Say that synod.conf wants another place for the log than the cluster has; empty when it does not."""
+    """Return a warning if Log= in synod.conf differs from the cluster's backend, else ""."""
     if settings.log == membership.log:
         return ""
     return (
@@ -85,12 +87,12 @@ def contradiction(settings: Settings, membership: Membership) -> str:
 
 
 def prefix_of(settings: Settings, membership: Membership) -> str:
-    """Return what the names of a cluster's keys begin with."""
+    """Return the prefix of the cluster's keys in etcd."""
     return f"{settings.prefix}/{membership.cluster_id}/{membership.moves}"
 
 
 def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Gateway:
-    """Return the way to etcd; raise ConfigError when the settings do not name one that can be used."""
+    """Return a client for etcd. Raises ConfigError if the endpoints or the TLS files are not usable."""
     if not settings.endpoints:
         raise ConfigError("no etcd endpoint is configured; set [Etcd] Endpoints= in synod.conf")
     urls = [urlsplit(url) for url in settings.endpoints.split()]
@@ -99,7 +101,7 @@ def open_gateway(settings: Settings, answered: Callable[[Answered], None]) -> Ga
 
 
 class LogOnDisk:
-    """This node's part of a log that the nodes keep themselves."""
+    """This node's replica of the embedded Raft log."""
 
     def __init__(
         self,
@@ -130,17 +132,17 @@ class LogOnDisk:
         )
 
     def perform(self, effect: Persist | Ask) -> None:
-        """Write."""
+        """Queue a write to the write-ahead log."""
         assert isinstance(effect, Persist)
         self._writer.put(effect)
 
     async def close(self) -> None:
-        """Write what is queued, then close."""
+        """Finish the queued writes, then close the log."""
         await self._writer.close()
 
 
 class LogInEtcd:
-    """This node's way to a log that an etcd keeps, and its own record of it."""
+    """This node's client of a log in etcd, with a local cache of that log."""
 
     def __init__(
         self,
@@ -163,14 +165,14 @@ class LogInEtcd:
         )
 
     def perform(self, effect: Persist | Ask) -> None:
-        """Ask, or write."""
+        """Send a request to etcd, or queue a write to the cache."""
         if isinstance(effect, Ask):
             self._gateway.ask(effect)
         elif self._record is not None:
             self._record.put(effect)
 
     async def close(self) -> None:
-        """Hang up, and write what is queued."""
+        """Disconnect from etcd, and finish the queued writes."""
         await self._gateway.stop()
         if self._record is not None:
             await self._record.close()
@@ -179,9 +181,9 @@ class LogInEtcd:
 def _open_cache(
     files: MembershipFiles, membership: Membership, feed: Callable[[Event], None], *, is_new: bool
 ) -> LogWriter | None:
-    """Open what this node has read of the log; None if nothing can be kept.
+    """Open the local cache of the log; return None if no cache can be written.
 
-    Whatever is of no use gives way to a new one: etcd has it all.
+    An unusable cache is replaced by an empty cache, because etcd has the whole log.
     """
 
     def failed(seq: int, reason: str) -> None:
@@ -214,7 +216,7 @@ def _open_cache(
 
 
 def _tls_context(settings: Settings) -> ssl.SSLContext:
-    """Trust what is configured, or what this machine trusts; raise ConfigError with the file at fault."""
+    """Trust the configured certificate, or the system's. Raises ConfigError that names the faulty file."""
     file = settings.trusted_certificate_file
     try:
         context = ssl.create_default_context(cafile=file or None)

@@ -1,16 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The way of a cluster's log from its nodes into an etcd, or back, while units run (synodctl log migrate).
+"""Migrates a cluster's log from its nodes into etcd, or back, while units run (synodctl log migrate).
 
-An entry closes the old log; nothing takes effect after it. Whoever applies it has the state with which the
-new log begins, so nothing is lost. What follows depends on the direction; no node waits for another:
+An entry closes the old log, and no later entry takes effect. A node that applies this entry has the state
+with which the new log begins, so nothing is lost. The next step depends on the direction. In neither
+direction does a node wait for another node.
 
-- Into etcd: the first node writes that state there. All others look there twice a second, so one
-  that has missed the entry follows as well; the old log may have no majority any more.
-- Out of etcd: each node writes it to its own disk, the same on all. The entry stays in etcd for whoever
-  comes late.
+- Into etcd: the first node writes that state to etcd. All nodes poll etcd twice a second, so a node that has
+  missed the entry also follows, even if the old log has lost its quorum.
+- Out of etcd: each node writes the same state to its own disk. The entry stays in etcd for nodes that are
+  late.
 
-Then the agent executes itself anew, which units survive as they do any restart of it. A log that has moved
-gets another name in etcd each time, so that what an earlier stay has left is not taken for the present.
+The agent then re-executes itself, which units survive like any restart of the agent. Each migration gives
+the log a new key prefix in etcd, so that keys from an earlier period are not mistaken for the current log.
 """
 
 import asyncio
@@ -43,22 +44,26 @@ from synod.log.wal.files import reporting
 from synod.log.wal.wal import FILE, Wal
 
 LOOK_SEC: Final = 0.5
-"""Between two looks of a node that is ready to move."""
+"""The polling interval of a node that is ready to migrate."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Etcd:
-    """Questions to etcd, each with an answer to wait for."""
+    """A client for etcd whose requests can be awaited."""
 
     def __init__(self, settings: Settings) -> None:
-        """Prepare; raise ConfigError when the settings do not say how to reach it."""
+        """Create the client. Raises ConfigError if the settings for etcd are missing or unusable."""
         self._gateway = open_gateway(settings, self._answered)
         self._waiting: dict[int, asyncio.Future[Answered]] = {}
         self._count = 0
 
     async def ask(self, *then: Json, when: tuple[Json, ...] = ()) -> Response:
-        """Do all of it if ``when`` holds, as one step; raise NotQuorateError when etcd does not say so."""
+        """Execute the operations ``then`` in a single transaction if the comparisons ``when`` hold.
+
+        Raises NotQuorateError if etcd does not confirm the transaction, and IndefiniteError if its response
+        cannot be parsed.
+        """
         self._count += 1
         answer: asyncio.Future[Answered] = asyncio.get_running_loop().create_future()
         self._waiting[self._count] = answer
@@ -73,7 +78,7 @@ class Etcd:
             raise IndefiniteError(f"cannot parse the response from etcd: {error}") from None
 
     async def close(self) -> None:
-        """Hang up; nobody waits any more."""
+        """Disconnect. No request may be pending."""
         await self._gateway.stop()
 
     def _answered(self, event: Answered) -> None:
@@ -83,7 +88,7 @@ class Etcd:
 
 
 class Migration:
-    """One node's part in it."""
+    """This node's part in a migration of the log."""
 
     def __init__(
         self,
@@ -92,7 +97,7 @@ class Migration:
         membership: Membership,
         moved: Callable[[Membership], None],
     ) -> None:
-        """Begin with run(); ``moved`` is told what this node's membership is once the log has moved."""
+        """Prepare for run(). After a migration, ``moved`` is called with this node's new membership."""
         self._moved = moved
         self._settings = settings
         self._files = files
@@ -107,12 +112,12 @@ class Migration:
         self._is_closed = asyncio.Event()
 
     def closed(self, effect: LogClosed) -> None:
-        """Take the state with which the new log begins."""
+        """Record the closing of the old log, with the state with which the new log begins."""
         self._closed = effect
         self._is_closed.set()
 
     async def run(self) -> None:
-        """Wait until the log has moved, however long."""
+        """Wait, without a timeout, until the log has been migrated; then call ``moved``."""
         trouble = ""
         try:
             while True:
@@ -131,14 +136,14 @@ class Migration:
                 await self._etcd.close()
 
     async def _try_to_move(self) -> str:
-        """Return who keeps the log now, if that has changed."""
+        """Return the new backend if the log has been migrated, else ""."""
         if self._closed is not None:
             await self._begin(self._closed)
             return self._closed.successor
         return ETCD if self._is_ready and await self._poll() else ""
 
     async def _pause(self) -> None:
-        """Wait until something may have changed: for who is not ready only the entry changes anything."""
+        """Wait until the next attempt. A node that is not ready waits only for the closing entry."""
         if self._closed is not None:
             await asyncio.sleep(LOOK_SEC)
             return
@@ -152,15 +157,18 @@ class Migration:
         return self._etcd
 
     async def _poll(self) -> bool:
-        """Say that this node is ready; return whether the new log is in etcd already."""
+        """Record in etcd that this node is ready, and return whether the new log already exists there."""
         ready = put(f"{self._ready}{self._membership.node}")
         answer = await self._reach().ask(ready, read(self._keys.anchor))
         return bool(answer.pairs)
 
-    # What an administrator asks for
+    # The check before a migration
 
     async def require_ready(self, nodes: Sequence[NodeName]) -> str:
-        """Return where the log would move; raise RefusedError with the first reason why it cannot."""
+        """Return the backend to migrate to.
+
+        Raises RefusedError if this node or one of ``nodes`` is not ready.
+        """
         here, there = self._membership.log, self._settings.log
         if not self._is_ready:
             other = ETCD if here == EMBEDDED else EMBEDDED
@@ -180,7 +188,7 @@ class Migration:
         return there
 
     async def _signs(self) -> dict[str, int]:
-        """Return how often each node has said that it is ready."""
+        """Return how often each node has recorded in etcd that it is ready."""
         answer = await self._reach().ask(read(self._ready, end_of(self._ready)))
         return {pair.key.removeprefix(self._ready): pair.version for pair in answer.pairs}
 
@@ -193,9 +201,9 @@ class Migration:
             await asyncio.to_thread(self._begin_on_disk, closed)
 
     async def _begin_in_etcd(self, closed: LogClosed) -> None:
-        """Write the state there, unless another node was first."""
+        """Write the state to etcd, unless another node has already done so."""
         etcd, keys = self._reach(), self._keys
-        # Its revision gives the pieces a name that no other node uses.
+        # The revision of this write gives the pieces key names that no other node uses.
         mine = await etcd.ask(put(f"{self._ready}{self._membership.node}"), read(keys.anchor))
         if mine.pairs:
             return
@@ -207,7 +215,7 @@ class Migration:
         await etcd.ask(put(keys.anchor, encode_value(anchor)), when=(is_first,))
 
     def _begin_on_disk(self, closed: LogClosed) -> None:
-        """Write a log that begins after the state; what an earlier attempt has left is removed."""
+        """Write a log that begins with the state, after removing the files of any earlier attempt."""
         directory = self._files.log
         with reporting(f"removing '{directory}'"):
             if directory.exists():
@@ -224,7 +232,7 @@ class Migration:
 
 
 def _snapshot(closed: LogClosed, members: Configuration) -> Snapshot:
-    """Nothing is repeated over the move, for every agent begins anew: no request has to be remembered."""
+    """Build the new log's snapshot. It needs no request ids: all agents restart, and repeat no request."""
     return Snapshot(
         index=closed.index, term=closed.term, configuration=members, requests=(), state=closed.state
     )

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What makes this machine a member, on disk.
+"""The files that make this machine a member of a cluster.
 
-``/etc/synod/member`` holds the cluster id and the node's name, and is what the generator looks for: without
-it no unit is gated. It is written last when a node joins and removed first when it leaves. The rest is in
-/var/lib/synod: keys, log, and the members known when it joined, to begin with.
+``/etc/synod/member`` holds the cluster id and the node's name. The generator checks for this marker, and
+gates no unit without it. The marker is written last when a node joins, and removed first when it leaves.
+/var/lib/synod has the rest: the keys, the log, and the list of members to contact when the agent starts.
 """
 
 import json
@@ -25,7 +25,7 @@ _BYTES_MAX: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """A node and where it listens."""
+    """A node's name, address and certificate fingerprint."""
 
     name: NodeName
     address: str
@@ -35,7 +35,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Membership:
-    """What a member knows before it has read its log."""
+    """The facts that a member needs before it has read its log."""
 
     cluster: str
     cluster_id: str
@@ -45,18 +45,18 @@ class Membership:
     is_founder: bool
     members: tuple[Member, ...]
     log: str = EMBEDDED
-    """Who keeps the cluster's log, as in synod.conf(5)."""
+    """The backend of the cluster's log: a value of Log= in synod.conf(5)."""
     moves: int = 0
-    """How often that has changed: no log takes the place of an earlier one in the same etcd."""
+    """The number of log migrations. It is part of the key prefix, so that no log in etcd reuses old keys."""
 
     @property
     def log_identity(self) -> Identity:
-        """Whose log this member's is."""
+        """The identity stored in this member's log files."""
         return Identity(cluster=self.cluster_id, node=self.node)
 
     @property
     def record_identity(self) -> Identity:
-        """Whose record this is of a log in etcd; no two stays there have the same."""
+        """The identity stored in the local cache of a log in etcd. It changes with each migration."""
         return Identity(cluster=f"{self.cluster_id}/{self.moves}", node=self.node)
 
 
@@ -71,7 +71,7 @@ class MembershipFiles:
         self._facts: Final = paths.state / "membership.json"
 
     def load(self) -> Membership | None:
-        """Read the membership; None on a machine that is no member; raise LostError for a damaged one."""
+        """Read the membership; None if this machine is not a member. Raises LostError if it is damaged."""
         if not self.marker.exists():
             return None
         try:
@@ -87,7 +87,7 @@ class MembershipFiles:
         return membership
 
     def save(self, membership: Membership) -> None:
-        """Become a member; the marker is written last."""
+        """Write the membership. The marker is written last."""
         data = {
             "cluster": membership.cluster,
             "cluster_id": membership.cluster_id,
@@ -105,14 +105,14 @@ class MembershipFiles:
         write_file(self.marker, f"{membership.cluster_id}\n{membership.node}\n".encode(), 0o644)
 
     def forget(self) -> None:
-        """Be no member any more; the log and the keys go with it."""
+        """Delete the membership, together with the log and the keys."""
         remove_file(self.marker)
         remove_file(self._facts)
         for directory in (self.log, self.record, self.keys):
             remove_tree(directory)
 
     def forget_log(self) -> None:
-        """Remove what a join that did not come to its end has left."""
+        """Delete a log that an incomplete join has left behind."""
         remove_tree(self.log)
 
 
@@ -126,6 +126,6 @@ def _plain(member: Member) -> dict[str, str | int]:
 
 
 def remove_tree(directory: Path) -> None:
-    """Remove a directory, if there is one, with all that is in it."""
+    """Remove a directory and its contents, if it exists."""
     if directory.exists():
         shutil.rmtree(directory)

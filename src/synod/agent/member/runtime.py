@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One running membership: the node, its log, its streams and its host, put together and taken apart."""
+"""A running member: connects the engine to its log, its streams, gossip and the local machine."""
 
 import asyncio
 import contextlib
@@ -39,9 +39,9 @@ from synod.net.keychain import Keychain
 from synod.net.keys import load_identity
 
 GUARD_SEC: Final = 0.5
-"""Between looks at the gates; a start that is quicker shows itself as a copy without a grant."""
+"""The interval between checks of the gate files. A start in between is detected as a rogue instance."""
 REFRESH_SEC: Final = 2.0
-"""Between looks whether the members on disk are those of the log."""
+"""The interval between checks that the member list on disk matches the log."""
 
 _logger = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class RunningMember:
         log: Log,
         migration: Migration,
     ) -> None:
-        """Put it together; what ``log`` says comes by way of feed()."""
+        """Build the components. ``log`` must deliver its events to feed()."""
         self.membership = membership
         self._files, self._gate_files = files, gate_files
         self._clients, self._unit_monitor = clients, unit_monitor
@@ -111,7 +111,7 @@ class RunningMember:
         self._tasks: list[asyncio.Task[None]] = []
 
     def _make_node(self, boot: str, gate_files: GateFiles, *, is_booting: bool) -> Node:
-        """Start from what is durable; gates that an earlier incarnation left open are closed."""
+        """Build the engine from the files in /run, after removing grant files of other incarnations."""
         grants = gate_files.grants()
         for unit, one in grants.items():
             if one is None or one.incarnation != boot:
@@ -131,7 +131,7 @@ class RunningMember:
         )
 
     def start(self, address: str = "") -> None:
-        """Listen and begin; raise SynodError when the port is taken."""
+        """Start listening, and start the background tasks. Raises SynodError if the port is in use."""
         self._gossip_service.start(address, self.membership.port)
         self._streams.start(address, self.membership.port)
         loop = asyncio.get_running_loop()
@@ -139,7 +139,7 @@ class RunningMember:
         self._tasks = [loop.create_task(one) for one in work]
 
     async def stop(self) -> None:
-        """Stop; what is queued is written and sent first."""
+        """Stop, after finishing the queued writes and sending the queued messages."""
         self._host.close()
         self._gossip_service.stop()
         for task in self._tasks:
@@ -148,7 +148,7 @@ class RunningMember:
         await self._streams.stop()
 
     def feed(self, event: Event) -> None:
-        """Let the node digest an event."""
+        """Pass an event to the engine, and execute the resulting effects."""
         self._host.feed(event)
         self._files_timer.note_wakeup()
         self._members_timer.note_wakeup()
@@ -160,23 +160,23 @@ class RunningMember:
             self._unit_monitor.mention(rows)
 
     async def catch_up(self, seconds: float) -> bool:
-        """Wait until this node has the log up to its own registration; return whether it has by then."""
+        """Wait up to ``seconds`` until this node has applied its own registration; return whether it has."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._registered.wait(), seconds)
         return self._registered.is_set()
 
     async def require_ready_to_move(self) -> str:
-        """Return where the log can move now; raise RefusedError with the first reason why it cannot."""
+        """Return the backend to migrate to. Raises RefusedError with the first obstacle to a migration."""
         nodes = [name for name, row in self.node.state.nodes.items() if row.state is not NodeState.LEFT]
         for name, is_there in self._others().items():
             if name in nodes and not is_there:
                 raise RefusedError(f"'{name}' must be online for the migration; bring it back, or remove it")
         return await self._migration.require_ready(nodes)
 
-    # Questions from inside the agent
+    # Requests from within the agent, which have negative client numbers
 
     async def ask(self, request: Request) -> tuple[int, str]:
-        """Ask the node and wait for its answer: exit status and text."""
+        """Send a request to the engine, and return the exit status and the text of its reply."""
         self._count -= 1
         number = self._count
         answered: asyncio.Future[tuple[int, str]] = asyncio.get_running_loop().create_future()
@@ -190,50 +190,50 @@ class RunningMember:
                 self.feed(ClientGone(client=number))
 
     def answer(self, client: int, status: int, text: str) -> None:
-        """Pass an answer on to whoever asked."""
+        """Pass a reply to the client, or to the waiting call of ask()."""
         if client >= 0:
             self._clients.answer(client, status, text)
         elif client in self._asked and not self._asked[client].done():
             self._asked[client].set_result((status, text))
 
     def status(self, client: int, text: str) -> None:
-        """Pass on what is being waited for."""
+        """Pass a status line to an external client."""
         if client >= 0:
             self._clients.status(client, text)
 
     def extend(self, client: int, span: Usec) -> None:
-        """Pass on more time."""
+        """Pass an extension of the timeout to an external client."""
         if client >= 0:
             self._clients.extend(client, span)
 
     @property
     def gossip(self) -> dict[str, int | dict[str, int]]:
-        """Figures of gossip, for admins."""
+        """The gossip diagnostics for ``synodctl status``."""
         return self._gossip_service.figures
 
-    # Letting nodes in
+    # Admission of nodes
 
     async def admit(self, request: Admit) -> None:
-        """Commit an admission; raise SynodError with the reason."""
+        """Commit the admission of a node. Raises SynodError with the reason if that fails."""
         status, text = await self.ask(request)
         if status:
             raise as_error(status, text)
 
     def members(self) -> tuple[Member, ...]:
-        """List all members as the log has them."""
+        """List all members according to the log."""
         return tuple(
             Member(name=row.name, address=row.address, port=row.port, fingerprint=row.fingerprint)
             for row in self.node.state.nodes.values()
         )
 
     def _keep_keys(self) -> None:
-        """Replace the gossip key after a removal, while this node leads (safety rule 4.6)."""
+        """Replace the gossip key after a removal (docs/safety.md, 4.6). Only the leader calls this."""
         names = tuple(self.node.state.nodes)
         self._keys.renew(names, self.node.state.removal)
         self._keys.retire(names)
 
     def _others(self) -> dict[NodeName, bool]:
-        """Say of every other member whether it is there for certain."""
+        """Map each other member to whether it is online and connected to this node."""
         view = self.node.view
         return {
             name: row.state is NodeState.ONLINE and name in view.connected
@@ -242,7 +242,7 @@ class RunningMember:
         }
 
     async def _keep_files(self) -> None:
-        """Undo what somebody else writes into the agent's own directory; what was started by it is rogue."""
+        """Undo other processes' changes to the gate files. A unit that started through them is rogue."""
         trouble = ""
         while True:
             await self._files_timer.take()
@@ -255,15 +255,16 @@ class RunningMember:
                 trouble = str(error)
 
     async def _keep_members(self) -> None:
-        """Keep the members on disk, for the next start, and drop streams of who is none any more.
+        """Periodically save the member list for the next start, and close the streams of removed members.
 
-        What this node answers for is watched even when its annotation is gone.
+        Also keep watching the units that this node is responsible for, even if their annotations are gone.
         """
         saved, seen = self.membership, (0, 0)
         while True:
             await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
-                seen = news  # else nothing has changed, and to find that out takes a look at every unit
+                # Only after a change, because computing the charges visits every unit.
+                seen = news
                 self._unit_monitor.accompany(self.node.charges)
             members = self.members()
             self._fencer.members_are(self._others())
@@ -279,7 +280,7 @@ class RunningMember:
 
 
 def as_error(status: int, text: str) -> SynodError:
-    """Turn an answer into the error that it stands for."""
+    """Convert the exit status and the text of a failed request into an exception."""
     if status == ExitStatus.NOT_QUORATE:
         return NotQuorateError(text)
     if status in (ExitStatus.OUTCOME_UNKNOWN, ExitStatus.TIMEOUT):

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The node's messages over the pool of TLS streams, and who may connect.
+"""Sends the engine's messages over the pool of TLS streams, and decides which peers may connect.
 
-Until the log has been read the members known at the last start are allowed; from then on only the log's.
+Until the log has been read, the members saved on disk may connect. After that, only the members in the log
+may connect.
 """
 
 import logging
@@ -26,31 +27,31 @@ from synod.net.streams import PeerAddress, StreamPool
 MESSAGE_KIND = 1
 """Frame kind of all messages between agents."""
 KEYS_KIND = 2
-"""Frame kind of gossip keys: a secret that passes no core."""
+"""Frame kind of gossip keys. They are secret, and never pass through a state machine."""
 REFUSALS_LOGGED_MAX = 20
-"""Callers turned away that are named in the journal at the most: anybody can cause such a line."""
+"""The maximum number of refused connections that are logged, because any host can cause such a line."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Watch(Protocol):
-    """Whoever else wants to know of the streams."""
+    """An additional observer of the streams: the gossip service."""
 
     def members_are(self, peers: Mapping[NodeName, PeerAddress]) -> None:
-        """Note to whom streams are kept."""
+        """Handle a change of the peers to which streams are kept."""
 
     def stream_began(self, peer: NodeName) -> None:
-        """Note a new stream."""
+        """Handle a new stream."""
 
     def stream_ended(self, peer: NodeName) -> None:
-        """Note that a stream is gone."""
+        """Handle a lost stream."""
 
     def keys_offered(self, peer: NodeName, data: bytes) -> None:
-        """Take the gossip keys that a peer has."""
+        """Handle a gossip key ring received from a peer."""
 
 
 class Streams:
-    """The pool's owner."""
+    """Owns the stream pool, and translates between its frames and the engine's messages."""
 
     def __init__(
         self, identity: TlsIdentity, members: tuple[Member, ...], join: JoinService | None,
@@ -72,7 +73,7 @@ class Streams:
         return tuple(self._members.values())
 
     def start(self, address: str, port: int) -> None:
-        """Listen, and call the members; raise SynodError when the port is taken."""
+        """Listen, and connect to the members. Raises SynodError if the port is in use."""
         self._pool.start(address, port)
         self._announce()
 
@@ -81,13 +82,13 @@ class Streams:
         await self._pool.stop()
 
     def send(self, peer: NodeName, message: Message | PeerMessage | Relay) -> None:
-        """Send, or drop when there is no stream."""
-        if message != self._encoded[0]:  # mostly all peers are told the same, one after the other
+        """Send a message, or drop it if there is no stream."""
+        if message != self._encoded[0]:  # the same message usually goes to all peers in a row
             self._encoded = message, encode_message(message)
         self._pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
     def connect(self, effect: Connect) -> None:
-        """Keep a stream to a member; what was known at the last start beats a replay of the past."""
+        """Keep a stream to a member. During a replay, its saved address overrides the log's."""
         if effect.peer in self._members and self._is_replaying():
             return
         self._members[effect.peer] = Member(
@@ -96,19 +97,19 @@ class Streams:
         self._announce()
 
     def disconnect(self, peer: NodeName) -> None:
-        """Keep no stream to a node that is no member any more."""
+        """Close the stream to a node that is no longer a member."""
         self._members.pop(peer, None)
         self._announce()
 
     def keep_only(self, names: Iterable[NodeName]) -> None:
-        """Drop whoever is known from the last start but not from the log."""
+        """Drop all members except ``names``, such as saved members that the log does not list."""
         kept = frozenset(names)
         for name in [name for name in self._members if name not in kept]:
             del self._members[name]
         self._announce()
 
     def keep_pace(self, *, has_devices: bool) -> None:
-        """Beat fast where a fence device can make use of the time; a lease takes as long either way."""
+        """Use fast heartbeats only with fence devices. They would not speed up a takeover by lease."""
         interval = HEARTBEAT_USEC if has_devices else CALM_HEARTBEAT_USEC
         if interval != self._pool.heartbeat_usec:
             self._pool.heartbeat_usec = interval
@@ -116,15 +117,15 @@ class Streams:
             _logger.info("Sending heartbeats every %d ms, because %s.", interval // USEC_PER_MSEC, reason)
 
     def offer_keys(self, peer: NodeName, data: bytes) -> None:
-        """Hand gossip keys to a peer, or drop them when there is no stream."""
+        """Send gossip keys to a peer, or drop them if there is no stream."""
         self._pool.send(peer, KEYS_KIND, data)
 
     def heard(self, peer: NodeName) -> float | None:
-        """Return the loop time at which a peer last showed a sign of life; None without a stream."""
+        """Return the loop time of the last activity on a peer's stream; None without a stream."""
         return self._pool.heard(peer)
 
     def problem(self, peer: NodeName) -> str | None:
-        """Say why there is no stream to a member."""
+        """Return the reason why there is no stream to a member."""
         return self._pool.problem(peer)
 
     def _announce(self) -> None:
@@ -137,16 +138,16 @@ class Streams:
         member = self._members.get(name)
         return member is not None and member.fingerprint == fingerprint
 
-    # What the pool tells
+    # Callbacks of the pool
 
     def on_connected(self, peer: NodeName) -> None:
-        """Pass on."""
+        """Report a new stream to gossip and to the engine."""
         if self.watch is not None:
             self.watch.stream_began(peer)
         self._feed(PeerConnected(peer=peer))
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
-        """Pass on what can be read; a newer peer may say more than this agent understands."""
+        """Decode a frame and pass it on. Ignore frames that cannot be decoded, as the peer may be newer."""
         if kind == KEYS_KIND and self.watch is not None:
             self.watch.keys_offered(peer, data)
         if kind != MESSAGE_KIND:
@@ -159,17 +160,17 @@ class Streams:
         self._feed(Received(peer=peer, message=message))
 
     def on_doubted(self, peer: NodeName) -> None:
-        """Do nothing: what follows from a silence is for the node to judge, and it waits for the loss."""
+        """Do nothing. The engine reacts only when the stream is lost."""
 
     def on_lost(self, peer: NodeName, reason: str) -> None:
-        """Pass on."""
+        """Report a lost stream to the engine and to gossip."""
         _logger.info("Stream to '%s' lost: %s", peer, reason)
         self._feed(PeerLost(peer=peer, is_silent=reason.startswith(SILENCE)))
         if self.watch is not None:
             self.watch.stream_ended(peer)
 
     def on_refused(self, address: str, reason: str) -> None:
-        """Log the first callers that were turned away."""
+        """Log the first REFUSALS_LOGGED_MAX refused connections."""
         self._refusals += 1
         if self._refusals <= REFUSALS_LOGGED_MAX:
             _logger.warning("Refused a connection from %s: %s", address, reason)
