@@ -59,12 +59,12 @@ def test_every_unit(name):
 
 @pytest.mark.parametrize("name", [*WAITERS, "synod.service", "synod-watchdog.service"])
 def test_no_start_limit(name):
-    """Race 8. For the watchdog unit, a refused renewal would disarm it."""
+    """Frequent starts soon reach the default limit. A refused restart would disarm the watchdog."""
     assert load(name).value("Unit", "StartLimitIntervalSec") == "0"
 
 
 def test_only_the_anchor_is_ordered_against_the_agent():
-    """Race 6: the agent's start would wait behind a hold that waits for the agent."""
+    """Otherwise the agent's start would wait behind a hold that waits for the agent."""
     for name in NAMES:
         expected = name == "synod.target"
         assert ("synod.service" in ordered_after(load(name))) == expected, name
@@ -85,7 +85,7 @@ def test_waiters_pull_the_agent_in_by_name(name):
 
 
 def test_the_agent_outlives_the_network_on_the_way_down():
-    """Race 7."""
+    """Otherwise the bus and the network stop first, and a shutdown hangs until the holds time out."""
     assert {
         "dbus.service", "dbus.socket", "network.target", "systemd-networkd.service", "nftables.service",
         "systemd-logind.service",
@@ -93,7 +93,7 @@ def test_the_agent_outlives_the_network_on_the_way_down():
 
 
 def test_a_hold_is_part_of_its_unit_and_not_bound_to_it():
-    """Race 4."""
+    """With BindsTo=, a crashed unit would be restarted before its dependents were stopped."""
     hold = load("synod-hold@.service")
     assert hold.value("Unit", "PartOf") == "%i"
     assert hold.last("Unit", "BindsTo") is None
