@@ -1,2 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Placement: pure functions from the replicated state to a plan."""
+"""Placement: pure functions that decide on which nodes units run.
+
+``units`` computes the leader's plans from the replicated state. ``whatif`` runs that planner on a copy of
+the state for ``synodctl why`` and ``synodctl plan``. ``pacemaker`` plans imported Pacemaker configurations.
+Both planners choose nodes with ``core``. Start reading at units/plan.py.
+"""

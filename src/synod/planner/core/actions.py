@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Single actions of resources: whether one is needed, and whether it can be done as things are."""
+"""Creates the actions of resources, and decides whether each action is required and whether it can run."""
 
 from synod.planner.core.facts import Needs, NoQuorum, Role
 from synod.planner.core.fencing import can_fence, condemn
@@ -7,7 +7,7 @@ from synod.planner.core.working_set import Action, Item
 
 
 def act(item: Item, task: str, node: str, *, is_needed: bool) -> Action:
-    """Return the action of a resource on a node; it is made if there is none yet."""
+    """Return the action of a resource on a node, creating it if necessary."""
     action = item.find(task, node)
     if action is None:
         action = Action(item, task, node, is_needed=is_needed)
@@ -24,7 +24,7 @@ def act(item: Item, task: str, node: str, *, is_needed: bool) -> Action:
 
 
 def _judge(action: Action, item: Item) -> None:
-    """Decide whether the node, and the quorum, let it be done."""
+    """Set ``can_run`` from the state of the action's node and from the quorum."""
     draft = item.draft
     if not action.node:
         action.can_run = False

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Capacities: which nodes have room for a resource, together with what has to be placed where it is."""
+"""Capacities: finds the nodes that can hold a resource together with its colocated resources."""
 
 from collections.abc import Callable, Mapping
 from functools import cmp_to_key
@@ -12,7 +12,7 @@ from synod.planner.core.working_set import Draft, Item
 
 
 def more_free(draft: Draft, one: str, other: str) -> int:
-    """Compare the free capacity of two nodes: negative if the first has more of more kinds."""
+    """Compare the free capacity of two nodes; negative if ``one`` leads in more kinds of capacity."""
     ours, theirs = draft.room[one], draft.room[other]
     return sum(
         (theirs.get(kind, 0) > ours.get(kind, 0)) - (theirs.get(kind, 0) < ours.get(kind, 0))
@@ -30,7 +30,7 @@ def by_room(draft: Draft) -> Callable[[str], Any]:
 
 
 def take_room(draft: Draft, wants: Mapping[str, int], node: str, sign: int) -> None:
-    """Take the capacity that a resource needs from a node, or give it back."""
+    """Subtract ``wants`` from a node's free capacity if ``sign`` is 1, or add it back if -1."""
     room = draft.room[node]
     for kind, amount in wants.items():
         room[kind] = room.get(kind, 0) - sign * amount
@@ -42,7 +42,11 @@ def _fits(draft: Draft, node: str, wants: Mapping[str, int]) -> bool:
 
 
 def rule_out_small(item: Item) -> str:
-    """Ban nodes without room; return the roomiest if not all that belongs together fits anywhere."""
+    """Ban the nodes that lack the capacity for a resource and its colocated resources.
+
+    If no node can hold all of them, ban only the nodes that cannot hold the resource itself, and return the
+    node with the most free capacity. Otherwise return "".
+    """
     draft = item.draft
     if draft.cluster.tunables.strategy is Strategy.DEFAULT:
         return ""
@@ -68,7 +72,7 @@ def rule_out_small(item: Item) -> str:
 
 
 def gather(item: Item, asker: Item, found: dict[Item, None]) -> None:
-    """Collect what has to run where a resource runs, and what that takes along in turn."""
+    """Add a resource to ``found``, with all resources that must run on its node, transitively."""
     is_in_clone = item.parent is not None and item.parent.kind is Kind.CLONE
     if item.kind is Kind.GROUP and (item.facts.is_colocated or is_in_clone):
         found[item] = None
@@ -92,7 +96,7 @@ def gather(item: Item, asker: Item, found: dict[Item, None]) -> None:
 
 
 def _add_needs(item: Item, together: Mapping[Item, None], wants: dict[str, int]) -> None:
-    """Add what a resource needs that is not placed yet; of a clone one instance counts."""
+    """Add the utilization of an unplaced resource to ``wants``. A clone counts as a single instance."""
     if item.is_assigned:
         return
     match item.kind:

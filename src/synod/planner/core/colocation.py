@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Colocation: a primary's node changes its dependents' scores, and their preferences change the primary's.
 
-Scores of dependents, and of theirs in turn, reach the primary through a factor: the score of the colocation
-as a fraction of INFINITY. What would leave no node at all is dropped.
+The scores of direct and indirect dependents are multiplied by a factor before they are added to the
+primary's scores. The factor is the colocation's score divided by INFINITY. A contribution that would leave
+the primary no node is dropped.
 """
 
 import struct
@@ -17,17 +18,20 @@ from synod.planner.core.tables import Table
 from synod.planner.core.working_set import Colocation, Draft, Item
 
 _ASIDE: Final = -100 * INFINITY
-"""Marks a node that would lose all its points to a dependent: it is set aside, and ends with one point."""
+"""Marks a node whose positive score a dependent would make negative. Its final score is 1."""
 
 
 def colocate(colocation: Colocation) -> None:
-    """Note a colocation on both sides."""
+    """Register a colocation with its dependent and its primary."""
     _insert(colocation.dependent.follows, colocation, _by_primary)
     _insert(colocation.primary.followed, colocation, _by_dependent)
 
 
 def leaders(item: Item) -> list[Colocation]:
-    """List what a resource goes with or avoids, its collective's partners included, the weightiest first."""
+    """List the colocations in which a resource is the dependent, the most important first.
+
+    The list includes the colocations that it inherits from its group, clone or bundle.
+    """
     if item.parent is None and not item.children:
         return item.follows
     found: list[Colocation] = []
@@ -36,7 +40,7 @@ def leaders(item: Item) -> list[Colocation]:
 
 
 def followers(item: Item) -> list[Colocation]:
-    """List what goes with a resource or avoids it, the weightiest first."""
+    """List the colocations in which a resource is the primary, the most important first."""
     if item.parent is None and not item.children:
         return item.followed
     found: list[Colocation] = []
@@ -61,17 +65,20 @@ def _insert(found: list[Colocation], one: Colocation, key: Callable[[Colocation]
 
 
 def add_leader(found: list[Colocation], colocation: Colocation) -> None:
-    """Add one in which the asker is the dependent."""
+    """Insert a colocation into a list that is sorted by the importance of the primary."""
     _insert(found, colocation, _by_primary)
 
 
 def add_follower(found: list[Colocation], colocation: Colocation) -> None:
-    """Add one in which the asker is the primary."""
+    """Insert a colocation into a list that is sorted by the importance of the dependent."""
     _insert(found, colocation, _by_dependent)
 
 
 def add_leaders(found: list[Colocation], more: list[Colocation]) -> None:
-    """Add a whole list. Pacemaker adds only the first of it, and as often, if there is something already."""
+    """Add ``more`` to ``found``, reproducing a quirk of Pacemaker.
+
+    If ``found`` is not empty, the first element of ``more`` is added once for each element of ``more``.
+    """
     if not found:
         found.extend(more)
         return
@@ -80,7 +87,7 @@ def add_leaders(found: list[Colocation], more: list[Colocation]) -> None:
 
 
 def add_followers(found: list[Colocation], more: list[Colocation]) -> None:
-    """Add a whole list, as ``add_leaders`` does."""
+    """Add ``more`` to ``found``, with the same quirk as add_leaders()."""
     if not found:
         found.extend(more)
         return
@@ -89,7 +96,7 @@ def add_followers(found: list[Colocation], more: list[Colocation]) -> None:
 
 
 def has_influence(colocation: Colocation, primary: Item | None = None) -> bool:
-    """Return whether a dependent has a say in where its primary goes."""
+    """Return whether a dependent's preferences affect the placement of its primary."""
     primary = primary or colocation.primary
     if colocation.dependent.facts.nests and not primary.is_failed and len(primary.active) == 1:
         return False
@@ -97,16 +104,16 @@ def has_influence(colocation: Colocation, primary: Item | None = None) -> bool:
 
 
 def single(value: float) -> float:
-    """Round to 32 bits, as Pacemaker does with factors."""
+    """Round to single precision, as Pacemaker does with factors."""
     rounded: float = struct.unpack("f", struct.pack("f", value))[0]
     return rounded
 
 
-# A dependent's preferences
+# The dependent's effect on the primary
 
 
 def heed(primary: Item, colocation: Colocation) -> None:
-    """Add what a dependent, and whoever depends on that, has to say of the nodes for its primary."""
+    """Add the node scores of a dependent, and of its own dependents, to the primary's table."""
     if has_influence(colocation):
         factor = single(colocation.score / INFINITY)
         is_clone = primary.kind is Kind.CLONE
@@ -119,10 +126,11 @@ def blend(
     source: Item, target: Item, table: Table, colocation: Colocation, factor: float, *,
     careful: bool = False, positive: bool = False, upwards: bool = False,
 ) -> Table:  # fmt: skip
-    """Return a table to which the scores of a resource and of its dependents were added.
+    """Return ``table`` with the scores of ``source`` and of its dependents added, scaled by ``factor``.
 
-    With ``careful`` nothing is added that would leave no node; with ``positive`` nothing that would make a
-    node impossible which is liked; with ``upwards`` the primaries are followed instead of the dependents.
+    - ``careful``: add nothing if that would leave no node.
+    - ``positive``: do not let a score of 0 or more become negative.
+    - ``upwards``: follow the primaries of ``source`` instead of its dependents.
     """
     if source.is_summing:
         return table
@@ -147,7 +155,10 @@ def blend(
 def spread(
     source: Item, target: Item, work: Table, factor: float, *, careful: bool, positive: bool, upwards: bool
 ) -> Table | None:
-    """Add the scores of a resource's partners; None if there is no choice left to begin with."""
+    """Add the scores of the dependents or primaries of ``source`` to ``work``; the flags are blend()'s.
+
+    If ``work`` already allows no node, return None with ``careful``, and otherwise ``work``.
+    """
     if not source.draft.has_choice(work):
         return None if careful else work
     for partner in leaders(source) if upwards else followers(source):
@@ -171,7 +182,10 @@ def _bend(
 
 
 def _sum(draft: Draft, table: Table, view: Table, factor: float, *, positive: bool) -> Table:
-    """Add scores node by node: what ``_bend_anew`` comes to without attributes and remote nodes."""
+    """Add scores node by node: a cacheable ``_bend_anew`` for clusters without remote nodes.
+
+    It requires a colocation without a node attribute, and a factor that is not negative.
+    """
     usable, floor = draft.usable, draft.tables.floor
     shares = {score: _share(score, factor) for score in {*view.values(), -INFINITY}}
     result: dict[str, int] = {}
@@ -209,7 +223,7 @@ def _bend_anew(
 
 
 def _share(score: int, factor: float) -> int:
-    """Multiply, round half away from zero, and leave at least one point of something."""
+    """Return score times factor, rounded half away from zero; never 0 unless an operand is 0."""
     if factor == 1:
         return score
     product = single(factor * score)
@@ -220,13 +234,13 @@ def _share(score: int, factor: float) -> int:
 
 
 def _is_loner(colocation: Colocation) -> bool:
-    """Return whether an avoided dependent has one node only, so that it is the primary that has to yield."""
+    """Return whether an anti-colocated dependent has a single allowed node, and has influence."""
     allowed = sum(map(colocation.dependent.may, colocation.dependent.table))
     return allowed == 1 and has_influence(colocation)
 
 
 def _best(source: Item, colocation: Colocation) -> dict[str | None, int]:
-    """Return the best score of each value of the attribute that matters."""
+    """Return the best score among the usable nodes for each value of the colocation's attribute."""
     usable = source.draft.usable
     best: dict[str | None, int] = {}
     for node, score in _view(source, colocation).items():
@@ -238,7 +252,7 @@ def _best(source: Item, colocation: Colocation) -> dict[str | None, int]:
 
 
 def _view(source: Item, colocation: Colocation) -> Table:
-    """Return a resource's table; that of a later member lacks what its group likes."""
+    """Return a resource's table. For a later group member, add the group's location scores to it."""
     group = source.parent
     if (
         group is None
@@ -263,7 +277,7 @@ def _value(item: Item, node: str, attribute: str) -> str | None:
     return item.attribute(node, attribute, as_bundled=True)
 
 
-# A primary's place
+# The primary's effect on the dependent
 
 
 def go_with(item: Item, colocation: Colocation) -> None:
@@ -278,7 +292,7 @@ def go_with(item: Item, colocation: Colocation) -> None:
 
 
 def _with_role(item: Item) -> Item:
-    """Return whose role counts: for a container that is what runs inside."""
+    """Return the resource whose role applies: for a container the resource inside, else the item itself."""
     bundle = item.parent
     if bundle is not None and bundle.kind is Kind.BUNDLE:
         for replica in bundle.facts.replicas:
@@ -288,7 +302,10 @@ def _with_role(item: Item) -> Item:
 
 
 def attract_to_one(dependent: Item, primary: Item, colocation: Colocation) -> int:
-    """Let one placed resource bend a dependent's table, or its priority to be promoted."""
+    """Apply a colocation with a placed primitive to the dependent's table or promotion priority.
+
+    Return the change of the priority.
+    """
     if not primary.is_assigned:
         return 0
     promotes = _with_role(dependent)
@@ -306,7 +323,7 @@ def attract_to_one(dependent: Item, primary: Item, colocation: Colocation) -> in
 
 
 def matches(colocation: Colocation, dependent: Item, primary: Item) -> bool:
-    """Return whether both sides are to have the roles that the colocation is about."""
+    """Return whether the next roles of both resources match the roles of the colocation."""
     return (
         colocation.dependent_role in (Role.UNKNOWN, _with_role(dependent).next_role)
         and colocation.primary_role in (Role.UNKNOWN, _with_role(primary).next_role)
@@ -363,7 +380,7 @@ def _bend_priority(dependent: Item, primary: Item, colocation: Colocation) -> in
 
 
 def keep_to(dependent: Item, nodes: dict[str, int], *, merges: bool = False) -> None:
-    """Rule out all nodes but some; add their scores if asked to."""
+    """Ban a dependent from all nodes except ``nodes``. With ``merges``, also add their scores."""
     dependent.table = {
         node: -INFINITY if node not in nodes else add(score, nodes[node]) if merges else score
         for node, score in dependent.table.items()
@@ -371,7 +388,7 @@ def keep_to(dependent: Item, nodes: dict[str, int], *, merges: bool = False) -> 
 
 
 def share_of(draft: Draft, item: Item) -> Table:
-    """Return a resource's table with the scores of its primaries, to see which resource to place first."""
+    """Return a resource's table with its primaries' scores added, for ordering the placements."""
     head = item.children[-1] if item.kind is Kind.GROUP else item
     head.is_summing = item.is_summing = True
     table = spread(head, head, head.table, 1, careful=False, positive=False, upwards=True) or head.table

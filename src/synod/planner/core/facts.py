@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the general planner is told: nodes, resources with their state, constraints and tunables.
+"""The input of the planner core: nodes, resources with their state, constraints and tunables.
 
-Decides nothing. Whoever knows a cluster fills these in, and hands them over: histories are already replayed,
-rules evaluated, names resolved. The words are Pacemaker's. Nodes and resources refer to each other by name.
+The caller has already replayed histories, evaluated rules and resolved names. The terms are Pacemaker's.
+Nodes and resources refer to each other by name.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,7 @@ from synod.model.attributes import INFINITY
 
 
 class Role(IntEnum):
-    """What an instance does; a higher one includes the lower ones."""
+    """The role of an instance, in ascending order."""
 
     UNKNOWN = 0
     STOPPED = 1
@@ -23,7 +23,7 @@ class Role(IntEnum):
 
 
 class Kind(IntEnum):
-    """How a resource is made up; of two that ask for the same, the higher kind is heard first."""
+    """The kind of a resource. At equal priority, colocations with a higher kind are applied first."""
 
     PRIMITIVE = 1
     GROUP = 2
@@ -32,7 +32,7 @@ class Kind(IntEnum):
 
 
 class Needs(IntEnum):
-    """What has to be given before a resource may start."""
+    """The condition for starting a resource (Pacemaker's ``requires``)."""
 
     NOTHING = 0
     QUORUM = 1
@@ -40,7 +40,7 @@ class Needs(IntEnum):
 
 
 class Discovery(IntEnum):
-    """Whether a resource is looked for on a node; of several words the strictest counts."""
+    """Whether a resource is probed on a node (resource-discovery). The highest value applies."""
 
     ALWAYS = 0
     NEVER = 1
@@ -48,17 +48,17 @@ class Discovery(IntEnum):
 
 
 class Multiple(IntEnum):
-    """What is done when a resource runs more than once."""
+    """The reaction to a resource that is active on more than one node (multiple-active)."""
 
     RESTART = 0
     STOP = 1
     BLOCK = 2
     UNEXPECTED = 3
-    """Stop all copies but the one that is where it belongs."""
+    """Stop all instances except the instance on the assigned node."""
 
 
 class Loss(IntEnum):
-    """What is done with a resource whose ticket was lost."""
+    """The reaction to the loss of a resource's ticket (loss-policy)."""
 
     STOP = 0
     DEMOTE = 1
@@ -67,7 +67,7 @@ class Loss(IntEnum):
 
 
 class NoQuorum(IntEnum):
-    """What is done without a quorum."""
+    """The reaction to a loss of quorum (no-quorum-policy)."""
 
     STOP = 0
     IGNORE = 1
@@ -77,7 +77,7 @@ class NoQuorum(IntEnum):
 
 
 class Strategy(IntEnum):
-    """How capacities count."""
+    """How capacities affect placement (placement-strategy)."""
 
     DEFAULT = 0
     UTILIZATION = 1
@@ -87,15 +87,15 @@ class Strategy(IntEnum):
 
 @dataclass(slots=True, kw_only=True)
 class Tunables:
-    """Where clusters differ in taste; the defaults are Pacemaker's."""
+    """Cluster-wide settings of the planner. The defaults are Pacemaker's."""
 
     is_symmetric: bool = True
     has_quorum: bool = True
     no_quorum: NoQuorum = NoQuorum.STOP
     fences: bool = True
-    """Whether nodes are fenced at all."""
+    """Whether fencing is enabled."""
     has_device: bool = False
-    """Whether there is something to fence with."""
+    """Whether the cluster has a fence device or a watchdog."""
     unfences: bool = False
     fences_remote_without_quorum: bool = False
     fence_action: str = "reboot"
@@ -105,20 +105,23 @@ class Tunables:
     probes: bool = True
     stops_all: bool = False
     locks: bool = False
-    """Whether resources stay with a node that is shut down."""
+    """Whether resources stay locked to a node that is shut down (shutdown-lock)."""
     coordinator: str = ""
-    """The node that carries out the plan: it is fenced or shut down last."""
+    """The node that executes the plan. It is fenced or shut down last."""
     floor: int = 0
-    """The least score with which a node will do. Above -INFINITY no sum of dislikes rules a node out."""
+    """The lowest score at which a node is allowed.
+
+    With a negative floor above -INFINITY, no sum of finite scores bans a node.
+    """
     repairs: int = 0
-    """How many others may be moved to make room for one that fits nowhere. Pacemaker moves none."""
+    """How many resources may be moved to make room for a resource that fits nowhere; 0 in Pacemaker."""
     tries: int = 20_000
-    """How many places are tried for it."""
+    """How many placements the search for such moves may try."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Node:
-    """One node: a machine, a remote one, or a guest that a resource brings along."""
+    """A cluster node, a remote node, or a guest node that a resource runs."""
 
     name: str
     score: int = 0
@@ -132,25 +135,25 @@ class Node:
     health: int = 0
     is_online: bool = False
     is_unclean: bool = False
-    """Whether nobody knows what runs there."""
+    """Whether it is unknown which resources run on the node, so that it needs fencing."""
     is_seen: bool = False
     is_leaving: bool = False
     is_standby: bool = False
     is_maintained: bool = False
     is_pending: bool = False
     is_reset: bool = False
-    """Whether a remote node or guest has to be started anew."""
+    """Whether a remote or guest node has to be restarted."""
     was_fenced: bool = False
     is_probed: bool = True
 
     @property
     def is_guest(self) -> bool:
-        """Whether a resource runs it."""
+        """Whether the node is a guest, which a resource runs."""
         return self.is_remote and bool(self.launcher)
 
     @property
     def is_usable(self) -> bool:
-        """Whether anything may be placed there."""
+        """Whether resources may be placed on the node."""
         return self.is_online and not (
             self.is_leaving or self.is_unclean or self.is_standby or self.is_maintained
         )
@@ -158,7 +161,7 @@ class Node:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Resource:
-    """A resource as it is configured, and what its history amounts to."""
+    """A resource: its configuration, and the state that follows from its history."""
 
     id: str
     """Unique; instances of clones end in ``:NUMBER``."""
@@ -170,7 +173,7 @@ class Resource:
     priority: int = 0
     stickiness: int = 0
     threshold: int = INFINITY
-    """How many failures ban it from a node; 0 for never."""
+    """The number of failures that bans the resource from a node; 0 for no limit."""
     needs: Needs = Needs.NOTHING
     multiple: Multiple = Multiple.RESTART
     utilization: dict[str, int] = field(default_factory=dict)
@@ -187,35 +190,35 @@ class Resource:
     is_colocated: bool = True
     tolerates_illness: bool = False
     uses_host: bool = False
-    """Whether attributes of a guest's host count instead of the guest's own."""
+    """Whether the resource uses the attributes of a guest's host instead of the guest's own."""
 
     instances: int = 1
     per_node: int = 1
     promoted: int = 1
     promoted_per_node: int = 1
     minimum: int = 0
-    """How many instances have to run before what comes after."""
+    """How many instances have to run before resources ordered after the clone may start."""
 
     is_connection: bool = False
     reconnects: bool = False
     launcher: str = ""
     launched: list[str] = field(default_factory=list)
     nests: bool = False
-    """Whether it connects the inside of a bundle."""
+    """Whether it is the connection to a guest node of a bundle."""
     replicas: list["Replica"] = field(default_factory=list)
 
     role: Role = Role.STOPPED
     next_role: Role = Role.UNKNOWN
-    """The highest that is allowed, unknown when any is."""
+    """The highest allowed role; UNKNOWN if there is no limit."""
     active: list[str] = field(default_factory=list)
     pending_on: str = ""
     known: dict[str, None] = field(default_factory=dict)
-    """The nodes of which it is known whether it runs there."""
+    """The nodes on which the resource's state is known."""
     history_name: str = ""
     table: Mapping[str, int] = field(default_factory=dict)
     discovery: dict[str, Discovery] = field(default_factory=dict)
     is_exclusive: bool = False
-    """Whether only nodes that are named so may run it."""
+    """Whether it may run only on nodes whose discovery is EXCLUSIVE."""
     failures: dict[str, int] = field(default_factory=dict)
     is_managed: bool = True
     is_maintained: bool = False
@@ -227,32 +230,32 @@ class Resource:
     ignores_failures: bool = False
     must_restart: bool = False
     stops: dict[str, bool] = field(default_factory=dict)
-    """Nodes on which it was found that it has to stop, or (false) that it has stopped by now."""
+    """Node -> whether the history requires a stop there; False if the resource has stopped since."""
     demotes: list[str] = field(default_factory=list)
     source: str = ""
     target: str = ""
-    """Between which nodes a live migration is under way."""
+    """The source and target of a live migration in progress."""
     dangling: list[str] = field(default_factory=list)
-    """Nodes that a live migration has left, but for the last stop."""
+    """The source nodes of live migrations that are complete except for the final stop."""
     lock: str = ""
-    """The node that keeps it while that is shut down."""
+    """The node to which the resource is locked while that node is shut down."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Replica:
-    """One container of a bundle and what belongs to it."""
+    """A container of a bundle, with its associated resources."""
 
     container: Resource
     address: Resource | None = None
     connection: Resource | None = None
     child: Resource | None = None
     node: str = ""
-    """The guest inside."""
+    """The guest node inside the container."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Location:
-    """How much a resource likes some nodes."""
+    """A location constraint: the scores that a resource gives to nodes."""
 
     resource: str
     scores: dict[str, int]
@@ -262,7 +265,7 @@ class Location:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Pair:
-    """The dependent goes where the primary goes, or stays away from it."""
+    """A colocation constraint: the dependent runs with the primary, or apart from it if the score is < 0."""
 
     dependent: str
     primary: str
@@ -270,13 +273,13 @@ class Pair:
     dependent_role: Role = Role.UNKNOWN
     primary_role: Role = Role.UNKNOWN
     attribute: str = ""
-    """The node attribute that has to be the same; empty for the node itself."""
+    """The node attribute whose values are compared; empty to compare the nodes themselves."""
     has_influence: bool = True
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Order:
-    """One action of a resource comes before one of another; what follows from that is in ``rules``."""
+    """An order between actions of two resources. ``rules`` combines flags from ``order_flags``."""
 
     first: str
     first_action: str
@@ -287,12 +290,12 @@ class Order:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Gate:
-    """Some actions can be done when enough of others can."""
+    """An order in which the ``thens`` can run once at least ``minimum`` of the ``firsts`` can."""
 
     name: str
     minimum: int
     firsts: Sequence[str]
-    """Resources; of a clone, its instances are counted."""
+    """Resource ids. The instances of a clone are counted separately."""
     first_action: str
     thens: Sequence[str]
     then_action: str
@@ -301,31 +304,31 @@ class Gate:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Ticket:
-    """A resource that needs a ticket which is not there."""
+    """A resource's dependency on a ticket that is not granted or is on standby."""
 
     resource: str
     is_granted: bool
-    """It is, but it is on standby."""
+    """True if the ticket is granted but on standby."""
     role: Role = Role.UNKNOWN
     loss: Loss = Loss.STOP
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Spread:
-    """A set of primitives that keep apart; Pacemaker has no such thing."""
+    """A set of primitives that are spread over nodes or zones. Pacemaker has no such constraint."""
 
     members: Sequence[str]
     attribute: str = ""
-    """The node attribute that makes up a place, such as a zone; empty for the node itself."""
+    """The node attribute that defines a place, such as a zone; empty if each node is a place."""
     most: int = 1
-    """How many may be in one place; 0 for as many as it takes when they are spread evenly."""
+    """The most members in one place; 0 for the number that an even distribution needs."""
     is_preference: bool = False
-    """Whether it gives way where it would leave no node."""
+    """Whether the limit is ignored when it would leave no node."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Cluster:
-    """All that a plan is made from."""
+    """The complete input of a plan."""
 
     nodes: Sequence[Node]
     """Sorted by name."""
@@ -338,4 +341,4 @@ class Cluster:
     spreads: Sequence[Spread] = ()
     tunables: Tunables = field(default_factory=Tunables)
     load: Mapping[str, int] = field(default_factory=dict)
-    """Node -> how many other resources it runs, which are not in question."""
+    """Node -> the number of resources on it that are not part of this plan."""

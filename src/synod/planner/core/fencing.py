@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fencing: which nodes have to be, whether that is possible, and what waits for it."""
+"""Decides which nodes need fencing, whether they can be fenced, and which actions wait for the fencing."""
 
 from itertools import pairwise
 
@@ -12,7 +12,7 @@ SHUTDOWN = "do_shutdown"
 
 
 def can_fence(draft: Draft, node: Node) -> bool:
-    """Return whether a node can be fenced: there is a device, and this side may decide it."""
+    """Return whether a node can be fenced: a device exists, and the quorum policy allows its use."""
     tunables = draft.cluster.tunables
     if node.is_guest:
         hosts = [draft.nodes[name] for name in draft.items[node.launcher].active]
@@ -29,7 +29,7 @@ def can_fence(draft: Draft, node: Node) -> bool:
 
 
 def condemn(draft: Draft, node: Node, reason: str) -> None:
-    """Say that a node has to be fenced; of a guest, that its container has to start anew."""
+    """Mark a node for fencing. A guest node is fenced by restarting its container."""
     if node.is_guest:
         launcher = draft.items[node.launcher]
         if not launcher.is_failed and launcher.is_managed:
@@ -49,7 +49,7 @@ def _fencing(draft: Draft, node: Node) -> Action:
 
 
 def schedule(draft: Draft) -> None:
-    """Fence and shut down what has to be, the coordinator last."""
+    """Create the fencing and shutdown actions, with the coordinator's action last."""
     if not any(item.any("is_managed") for item in draft.tops):
         return
     downs = {
@@ -101,7 +101,7 @@ def _shut_down(draft: Draft, node: Node) -> Action:
 
 
 def _reset_guest(draft: Draft, node: Node) -> None:
-    """Note that a guest is gone when its container has stopped, or its host is fenced."""
+    """Add a pseudo-action that resets a guest once its container has stopped or its host is fenced."""
     action = draft.single(f"reset-{node.name}", node.name)
     action.is_needed = True
     stop = draft.items[node.launcher].newest("stop")
@@ -117,7 +117,7 @@ def _reset_guest(draft: Draft, node: Node) -> None:
 
 
 def _order_after(draft: Draft, fencing: Action, node: Node) -> None:
-    """Let starts wait for a fencing, and take stops on that node for done."""
+    """Order starts after a fencing action, and turn the stops on the fenced node into pseudo-actions."""
     for action in list(draft.actions):
         item = action.item
         if item is None or item.children or not item.is_managed:
@@ -136,7 +136,7 @@ def _order_after(draft: Draft, fencing: Action, node: Node) -> None:
 
 
 def _is_doubtful(item: Item, node: str) -> bool:
-    """Return whether a resource may run on a node, for all that is known."""
+    """Return whether a resource is allowed on a node on which its state is unknown."""
     parent = item.parent
     is_known = node in item.facts.known or (
         parent is not None and not parent.facts.is_unique and node in parent.facts.known

@@ -1,48 +1,48 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What one action means for another that comes after it: bits that are combined.
+"""Flags that define the effect of an order between two actions. They are combined as bits.
 
-Read each as a sentence about the *first* and the *then* action of a link.
+Each description refers to the two actions of a link as ``first`` and ``then``.
 """
 
 from typing import Final
 
 SEQUENCE: Final = 1
-"""Nothing but the order."""
+"""``first`` runs before ``then``, without any other effect."""
 PULLS: Final = 2
-"""If first has to be done, so has then."""
+"""If ``first`` is required, so is ``then``."""
 PUSHES: Final = 4
-"""If then has to be done, so has first."""
+"""If ``then`` is required and is not part of a live migration, ``first`` is not part of one either."""
 BLOCKS: Final = 8
-"""If first cannot be done, neither can then."""
+"""If ``first`` cannot run, neither can ``then``."""
 ONE_WAY: Final = 16
-"""If first cannot be done, then must not happen, but what has happened stays."""
+"""If ``first`` cannot run, neither can ``then``, but a resource in its target state is left alone."""
 RESTARTS: Final = 32
-"""First undoes what then does again: one without the other makes no sense."""
+"""The stop and the start of a restart: if ``then`` is required, so is ``first``."""
 DEMOTES: Final = 64
-"""As PUSHES, where then stops what is promoted."""
+"""If ``then`` is required and its resource is promoted, the demotion ``first`` is required."""
 COUNTS: Final = 128
-"""Then can be done when enough of its firsts can."""
+"""``then`` can run when at least its ``minimum`` of such predecessors can run."""
 MIGRATES: Final = 256
-"""First can only be done if then can be, as a part of a live migration."""
+"""``first`` can run only if ``then`` can run as part of a live migration."""
 REPLACES: Final = 512
-"""Then is only a formality, unless first cannot be done."""
+"""``then`` is a pseudo-action, unless ``first`` cannot run."""
 SAME_NODE: Final = 1024
-"""The link counts where both happen on one node."""
+"""The link is dropped if the actions are on different nodes."""
 IF_NEEDED_THERE: Final = 2048
-"""An order for actions that have to be done on one node."""
+"""The order applies only to required actions on the same node."""
 ROOM: Final = 4096
-"""First makes room for then."""
+"""``first`` frees capacity for ``then``."""
 UNLESS_MIGRATED: Final = 8192
-"""The link does not count where first is a part of a live migration."""
+"""The link does not apply if ``first`` is part of a live migration."""
 INSIDE: Final = 16384
-"""The link may join a guest's container and what runs inside."""
+"""The link may connect a guest's container with a resource inside that guest."""
 
 UP: Final = ("start", "promote", "migrate_from")
 DONE: Final = {"start": "running", "stop": "stopped", "promote": "promoted", "demote": "demoted"}
-"""Action of a collective -> the moment when all its members have done it."""
+"""Action of a collective -> the pseudo-action that marks its completion by all members."""
 UNDONE: Final = {done: task for task, done in DONE.items()}
 OPPOSITE: Final = {"start": "stop", "stop": "start", "promote": "demote", "demote": "promote",
                    "running": "stopped", "stopped": "running", "promoted": "demoted",
                    "demoted": "promoted"}  # fmt: skip
 TOLD: Final = "_told"
-"""Ends the name of the moment when all instances of a clone have heard of it."""
+"""The suffix of the pseudo-action that marks that all instances of a clone have been notified."""

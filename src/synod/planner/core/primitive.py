@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Primitives: how one resource gets its node."""
+"""Assigns a node to a primitive resource."""
 
 from synod.model.attributes import INFINITY
 from synod.planner.core.capacity import by_room, rule_out_small, take_room
@@ -23,12 +23,12 @@ from synod.planner.core.working_set import Action, Colocation, Draft, Item
 
 
 class Primitive(Item):
-    """A single resource, or one instance or member."""
+    """A single resource, which may be an instance of a clone or a member of a group."""
 
     __slots__ = ()
 
     def assign(self, prefer: str, *, stops: bool) -> str:
-        """Place partners first, add up all preferences, and take the best node."""
+        """Place the resource's primaries first, add up all scores, and choose the best node."""
         parent = self.parent
         if parent is not None and not parent.is_assigning:
             parent.assign(prefer, stops=stops)
@@ -62,9 +62,9 @@ class Primitive(Item):
     def negotiate(self) -> None:
         """Apply the colocations in both directions, mandatory ones before optional ones.
 
-        No colocation can take away the only remaining node, and then the scores no longer matter unless more
-        than one primary asks for them. That keeps each link of a chain from evaluating the whole rest of the
-        chain.
+        A dependent cannot ban the only remaining node, so the dependents are skipped in that case, unless
+        the resource has a parent or several primaries that need its scores. Otherwise each link of a chain
+        would evaluate the whole rest of the chain.
         """
         ours, theirs = leaders(self), followers(self)
         is_asked = self.parent is not None or len(ours) > 1
@@ -78,7 +78,11 @@ class Primitive(Item):
                         heed(self, colocation)
 
     def choose(self, prefer: str) -> str:
-        """Return the best node: by score, free capacity, number of resources, where it runs, and name."""
+        """Return the best node, or "" if no node is allowed.
+
+        The highest score wins. Ties go to ``prefer``, then to the current node if the score is positive,
+        then to the place with the fewest members of a spread. best() decides the rest.
+        """
         draft, table = self.draft, self.table
         usable = draft.usable
         top, nodes = draft.tables.leading(table)
@@ -98,14 +102,14 @@ class Primitive(Item):
         return best(draft, nodes, current)
 
     def _choose_guest(self) -> str:
-        """Return a guest that is not there yet, if no other node comes before it."""
+        """Return the best node in the table if it is an allowed guest, which need not be online yet."""
         if not any(self.draft.nodes[node].is_guest for node in self.table):
             return ""
         node = best(self.draft, list(self.table), self.current)
         return node if self.draft.nodes[node].is_guest and self.may(node) else ""
 
     def _connect(self) -> None:
-        """Count a remote node as there when its connection is placed."""
+        """Mark a remote node as online if its connection was placed, and as leaving otherwise."""
         node = self.draft.nodes.get(self.id)
         if node is None:
             return
@@ -117,11 +121,11 @@ class Primitive(Item):
         self.draft.look()
 
     def create_actions(self) -> None:
-        """Go from role to role."""
+        """Create the actions that lead from the current role to the next role."""
         change(self)
 
     def relate(self) -> None:
-        """Tie its actions to each other, and to what launches it."""
+        """Order the resource's own actions, and relate the resource to its container."""
         if not self.is_managed:
             return
         order = self.draft.order
@@ -165,11 +169,11 @@ class Primitive(Item):
             }
 
     def attract(self, dependent: Item, colocation: Colocation) -> int:
-        """Bend a dependent's table towards the one place."""
+        """Apply a colocation with this resource's node to a dependent."""
         return attract_to_one(dependent, self, colocation)
 
     def leaders(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell its own, and its group's or clone's; to others, what an administrator asked for."""
+        """Add its own and inherited colocations as dependent. Other askers get only the explicit ones."""
         if asker is self:
             add_leaders(found, self.follows)
             if self.parent is not None:
@@ -180,7 +184,7 @@ class Primitive(Item):
                 add_leader(found, colocation)
 
     def followers(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell its own, and its group's or clone's; to others, what an administrator asked for."""
+        """Add its own and inherited colocations as primary. Other askers get only the explicit ones."""
         if asker is self:
             add_followers(found, self.followed)
             if self.parent is not None:
@@ -191,16 +195,20 @@ class Primitive(Item):
                 add_follower(found, colocation)
 
     def flags(self, action: Action, node: str) -> tuple[bool, bool]:
-        """Return what the action itself says."""
+        """Return the action's own flags."""
         return action.is_needed, action.can_run
 
     def obey(self, first: Action, then: Action, node: str, seen: tuple[bool, bool], rule: int) -> None:
-        """Apply the rule to the one action."""
+        """Apply the rule to the action itself."""
         apply(self.draft, first, then, seen, rule)
 
 
 def best(draft: Draft, nodes: list[str], current: str) -> str:
-    """Choose among nodes with the same score."""
+    """Choose among nodes with the same score, according to the placement strategy.
+
+    The default order is fewest resources, current node, name. BALANCED compares free capacity first, and
+    MINIMAL uses only the name.
+    """
     strategy, load = draft.cluster.tunables.strategy, draft.load
     if strategy is Strategy.MINIMAL:
         return min(nodes)
@@ -211,7 +219,7 @@ def best(draft: Draft, nodes: list[str], current: str) -> str:
 
 
 def put(item: Item, node: str, *, stops: bool, is_forced: bool = False) -> bool:
-    """Place a resource, or all of a collective; return whether that is news."""
+    """Assign a resource and its children to a node, or to no node; return whether that is a change."""
     if item.children:
         news = [put(child, node, stops=stops, is_forced=is_forced) for child in item.children]
         return any(news)

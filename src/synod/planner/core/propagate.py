@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What follows: links pass on what has to be done and what cannot be, until nothing changes any more."""
+"""Propagates along the links which actions are required and which cannot run, up to a fixed point."""
 
 from typing import Final
 
@@ -24,9 +24,9 @@ from synod.planner.core.order_flags import (
 from synod.planner.core.working_set import Action, Draft, Item, Link
 
 _APPLIED: Final = (PULLS, RESTARTS, PUSHES, DEMOTES, BLOCKS, MIGRATES, REPLACES, SEQUENCE, ONE_WAY)
-"""The rules that concern the later action, in the order in which they are applied."""
+"""The rules that are applied to a link, in the order of application."""
 _ROUNDS_MAX: Final = 200
-"""How often one action is looked at; a loop of orders would go on for ever."""
+"""The most evaluations of a single action. Without a limit, a cycle of orders would never end."""
 
 
 def settle(draft: Draft) -> None:
@@ -91,7 +91,7 @@ def _apply_all(draft: Draft, link: Link, seen: tuple[bool, bool]) -> None:
 
 
 def _node(action: Action) -> str:
-    """Return where an action happens; the start of a group, where the group is placed."""
+    """Return the node of an action. For the start of a group, that is the group's assigned node."""
     item = action.item
     if item is not None and item.kind is Kind.GROUP and action.task == "start":
         return item.place()
@@ -104,7 +104,7 @@ def _is_apart(first: Action, then: Action) -> bool:
 
 
 def _completion(first: Action) -> Action:
-    """Return the moment when all members have done what a collective does."""
+    """Return the pseudo-action that completes a collective's action, or else the action itself."""
     item = first.item
     if item is None or item.kind is Kind.PRIMITIVE or first.task.endswith(TOLD):
         return first
@@ -114,7 +114,7 @@ def _completion(first: Action) -> Action:
 
 
 def _flags(action: Action, node: str) -> tuple[bool, bool]:
-    """Return whether an action is needed and can be done; of a clone, on a node."""
+    """Return whether an action is required and whether it can run. ``node`` narrows a clone's action."""
     item = action.item
     if item is None:
         return action.is_needed, action.can_run
@@ -125,7 +125,7 @@ def _flags(action: Action, node: str) -> tuple[bool, bool]:
 
 
 def apply(draft: Draft, first: Action, then: Action, seen: tuple[bool, bool], rule: int) -> None:
-    """Apply one rule to two actions, and have their neighbours looked at if one has changed."""
+    """Apply a rule to two actions, and queue each changed action and its successors."""
     before = first.is_needed, first.can_run, first.migrates
     after = then.is_needed, then.can_run, then.migrates, then.is_formal
     planned = _ACTIONS.get(rule)
@@ -150,7 +150,7 @@ def _block_then(first: Action, then: Action, seen: tuple[bool, bool]) -> None:
 
 
 def _push(first: Action, then: Action, _: tuple[bool, bool]) -> None:
-    """Let a live migration end where another stop is a real one."""
+    """Cancel the live migration of ``first`` if ``then`` is a required action that does not migrate."""
     first.migrates = first.migrates and (then.migrates or not then.is_needed)
 
 
@@ -175,7 +175,7 @@ def _why(action: Action, what: str) -> str:
 
 
 def _couple(first: Action, then: Action, _: tuple[bool, bool]) -> None:
-    """Undo and do again: a start that is needed, or cannot be, needs the stop before it."""
+    """Apply RESTARTS: a start that is required, or that cannot run, requires the preceding stop."""
     item = then.item
     is_own = first.item is item
     if not then.is_needed and not (not then.can_run and is_own and item is not None and item.is_managed):
@@ -189,7 +189,7 @@ def _couple(first: Action, then: Action, _: tuple[bool, bool]) -> None:
 
 
 def _forbid(first: Action, then: Action, _: tuple[bool, bool]) -> None:
-    """Keep what comes after something impossible from happening; what is as it should be stays."""
+    """Apply ONE_WAY: block ``then`` if ``first`` cannot run, unless the resource is in its target state."""
     item = then.item
     if item is None or first.can_run:
         return
@@ -217,7 +217,7 @@ def _tell(draft: Draft, action: Action) -> None:
 
 
 def block_dependents(action: Action) -> None:
-    """Keep those from starting that must run with what cannot start; the same for promotions."""
+    """If a start or promotion cannot run, block the resources that have a mandatory colocation with it."""
     item = action.item
     if action.can_run or item is None or action.task not in ("start", "promote"):
         return

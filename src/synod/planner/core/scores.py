@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scores: how they add up, and how attributes and configurations write them."""
+"""Adds and parses scores, with Pacemaker's arithmetic."""
 
 import re
 
@@ -19,13 +19,13 @@ def add(one: int, other: int) -> int:
 
 
 def read_integer(text: str | None, default: int = 0) -> int:
-    """Read the number that a text begins with; what follows it is ignored."""
+    """Parse the integer at the start of a text and ignore the rest; return ``default`` if there is none."""
     found = _NUMBER.match(text or "")
     return int(found[1]) if found else default
 
 
 def read_score(text: str | None, default: int = 0) -> int:
-    """Read a score; the default is that of a text without a number."""
+    """Parse a score and limit it to +/-INFINITY; return ``default`` for a text without a number."""
     if text in ("INFINITY", "+INFINITY"):
         return INFINITY
     if text == "-INFINITY":

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Searches for places where things fit that fit nowhere: who has to move, and where to.
+"""Searches for moves of other resources that make room for a resource that fits on no node.
 
-Decides for as few moves as possible, by trying. The search is bounded by the number of moves and by its
-steps; within these bounds it misses nothing.
+The search is a backtracking search that allows more moves in each round, so it finds a solution with the
+fewest moves. ``Tunables`` limits the moves and the steps. Within these limits the search is exhaustive.
 """
 
 from collections.abc import Iterator
@@ -17,22 +17,22 @@ class Block:
 
     ids: list[str] = field(default_factory=list)
     leaves: list[str] = field(default_factory=list)
-    """The primitives in them."""
+    """The ids of the primitives in these resources."""
     wants: dict[str, int] = field(default_factory=dict)
     scores: dict[str, int] = field(default_factory=dict)
-    """Node that all of them may have -> how much they like it."""
+    """Node that all the resources allow -> the sum of their scores."""
     enemies: set[str] = field(default_factory=set)
     """Resources that may not run on the same node."""
     node: str = ""
     cost: int = 1
-    """As how many moves it counts; 0 for what does not run yet."""
+    """The number of moves that relocating the block counts as; 0 if it does not run yet."""
 
 
 class Search:
-    """Moves blocks about; the draft's accounts of room and crowds go along."""
+    """Moves blocks between nodes, and updates the draft's free capacities and spread counts to match."""
 
     def __init__(self, draft: Draft, blocks: list[Block]) -> None:
-        """Begin with blocks where they are."""
+        """Start from the blocks' current nodes."""
         self.draft = draft
         self.room = draft.room
         self.owner = {leaf: block for block in blocks for leaf in block.leaves}
@@ -42,10 +42,10 @@ class Search:
                 self.on[block.node][block] = None
         self.steps = 0
         self.moved: dict[Block, str] = {}
-        """Those that this search has touched -> where they were."""
+        """Block that the current attempt has moved -> its previous node."""
 
     def make_room(self, block: Block) -> bool:
-        """Place a block, with as few moves as it takes."""
+        """Place a block with as few moves as possible; return whether that succeeded."""
         tunables = self.draft.cluster.tunables
         self.steps = tunables.tries
         for moves in range(tunables.repairs + 1):
@@ -88,7 +88,7 @@ class Search:
         )  # fmt: skip
 
     def _in_the_way(self, block: Block, node: str) -> Iterator[Block]:
-        """Yield those that could leave so that a block can come: on the node, or of a set that is full."""
+        """Yield the blocks whose move could make room: those on the node, and members of a full spread."""
         conflicts = {
             conflicting for leaf in block.leaves for conflicting in self.draft.crowds.conflicts(leaf, node)
         }

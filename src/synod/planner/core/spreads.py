@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Sets of resources that keep apart from each other: one for each node, or evenly over zones.
+"""Spread constraints: limits on how many members of a set run on the same node or in the same zone.
 
-Decides where a member of such a set may still go. Pacemaker has no such constraint: there each pair has to
-be kept apart by a colocation of its own.
+This module decides on which nodes another member may be placed. Pacemaker has no such constraint, and needs
+an anti-colocation for each pair instead.
 """
 
 from collections import Counter
@@ -16,27 +16,27 @@ from synod.planner.core.tables import Table
 
 @dataclass(slots=True, eq=False)
 class Crowd:
-    """How many members of one set are where."""
+    """The number of members of a spread in each place."""
 
     members: frozenset[str]
     most: int
-    """How many may have the same value."""
+    """The most members that a place may have."""
     values: dict[str, str]
-    """Node -> what counts as its place; a node without one may run any number."""
+    """Node -> its place. A node without a place may run any number of members."""
     is_preference: bool
     count: Counter[str] = field(default_factory=Counter)
 
     def is_full(self, node: str) -> bool:
-        """Return whether a node's place has all the members that it may have."""
+        """Return whether a node's place has reached the limit."""
         value = self.values.get(node)
         return value is not None and self.count[value] >= self.most
 
 
 class Crowds:
-    """All such sets of a cluster, by member."""
+    """All spreads of a cluster, indexed by member."""
 
     def __init__(self, cluster: Cluster) -> None:
-        """Begin with nothing placed."""
+        """Start with no member placed."""
         self._of: dict[str, list[Crowd]] = {}
         for spread in cluster.spreads:
             crowd = _crowd(spread, cluster)
@@ -44,7 +44,7 @@ class Crowds:
                 self._of.setdefault(member, []).append(crowd)
 
     def note(self, resource: str, node: str, sign: int) -> None:
-        """Count a member in, or out again."""
+        """Count a member on a node if ``sign`` is 1, or remove it from the count if -1."""
         for crowd in self._of.get(resource, ()):
             if node in crowd.values:
                 crowd.count[crowd.values[node]] += sign
@@ -58,17 +58,17 @@ class Crowds:
         return table
 
     def is_full(self, resource: str, node: str) -> bool:
-        """Return whether a node's place has as many members of a resource's sets as it may have."""
+        """Return whether a node's place has reached the limit of any mandatory spread of a resource."""
         return any(crowd.is_full(node) and not crowd.is_preference for crowd in self._of.get(resource, ()))
 
     def density(self, resource: str, node: str) -> int:
-        """Return how many of its sets' members are at a node's place already."""
+        """Return how many members of a resource's spreads are already in a node's place."""
         return sum(
             crowd.count[crowd.values[node]] for crowd in self._of.get(resource, ()) if node in crowd.values
         )
 
     def conflicts(self, resource: str, node: str) -> set[str]:
-        """Return the resources one of which would have to leave before this one can go to a node."""
+        """Return the other members of the mandatory spreads that keep a resource off a node."""
         crowds = [
             crowd for crowd in self._of.get(resource, ()) if crowd.is_full(node) and not crowd.is_preference
         ]

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tables of scores, and what was found out about them.
+"""Score tables, and a cache of the results that are computed from them.
 
-Tables are never changed, and most resources of a cluster have one of a few. So what is made of a table is
-remembered by the table itself: a chain costs some questions for each resource, not a pass over all nodes.
+Tables are immutable, and most resources of a cluster share a few of them. Results are therefore cached by
+the identity of the table. A chain of colocations then costs a few lookups for each resource, instead of a
+pass over all nodes.
 """
 
 from collections.abc import Callable, Container, Mapping
@@ -14,12 +15,12 @@ Table = Mapping[str, int]
 
 
 class Tables:
-    """Remembers what was made of which tables, for as long as the same nodes are usable."""
+    """A cache of results computed from tables. It is valid while the set of usable nodes is unchanged."""
 
     __slots__ = ("_has_one", "_leading", "_made", "_same", "floor", "usable")
 
     def __init__(self, usable: Container[str], floor: int) -> None:
-        """Begin with nothing."""
+        """Create an empty cache; ``floor`` is the lowest score at which a node is allowed."""
         self.usable = usable
         self.floor = floor
         self._made: dict[tuple[object, ...], tuple[Table, ...]] = {}
@@ -28,13 +29,16 @@ class Tables:
         self._same: dict[tuple[tuple[str, int], ...], Table] = {}
 
     def make(self, key: tuple[object, ...], sources: tuple[Table, ...], maker: Callable[[], Table]) -> Table:
-        """Return what is made of some tables; the key says how, and holds all else that matters."""
+        """Return the table that ``maker`` computes from ``sources``, from the cache if possible.
+
+        ``key`` must identify the operation and all its other inputs. Equal results are the same object.
+        """
         key = (*key, *map(id, sources))
         found = self._made.get(key)
         if found is None:
             made = maker()
             made = self._same.setdefault(tuple(made.items()), made)
-            found = self._made[key] = (made, *sources)  # which keeps them, and their identities, alive
+            found = self._made[key] = (made, *sources)  # keeps the sources alive, so their ids stay valid
         return found[0]
 
     def leading(self, table: Table) -> tuple[int, list[str]]:
@@ -48,7 +52,7 @@ class Tables:
         return found[0], found[1]
 
     def has_one(self, table: Table) -> bool:
-        """Return whether a table leaves exactly one node."""
+        """Return whether a table allows exactly one usable node."""
         found = self._has_one.get(id(table))
         if found is None:
             count = sum(score >= self.floor and node in self.usable for node, score in table.items())

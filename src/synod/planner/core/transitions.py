@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""From the role that a resource has to the one that it is to have: stops, starts, promotions, migrations."""
+"""Creates the actions from a resource's current role to its next: stops, starts, promotions, migrations."""
 
 from synod.planner.core.actions import act
 from synod.planner.core.facts import Multiple, Needs, Role
@@ -8,7 +8,7 @@ from synod.planner.core.working_set import Item
 
 
 def change(item: Item) -> None:
-    """Create the actions that bring a primitive where it is placed, in its role."""
+    """Create the actions that bring a primitive to its assigned node and its next role."""
     if item.next_role is Role.UNKNOWN:
         item.next_role = Role.STARTED if item.assigned else Role.STOPPED
     current = item.current
@@ -31,14 +31,14 @@ def change(item: Item) -> None:
         if not task:
             break
         _do(item, task, item.assigned, is_needed=True)
-    if _is_watched(item):  # what cannot start anew, say for want of a quorum, cannot go on either
+    if _is_watched(item):  # a resource that could not start, as without quorum, must also stop
         act(item, "start", item.assigned, is_needed=False)
     if can_migrate:
         _migrate(item, current)
 
 
 def _is_watched(item: Item) -> bool:
-    """Return whether a resource is to run, and looked after."""
+    """Return whether a resource is to be monitored on its assigned node."""
     if item.is_blocked or item.facts.is_maintained or not item.assigned:
         return False
     if item.draft.nodes[item.assigned].is_maintained:
@@ -47,7 +47,7 @@ def _is_watched(item: Item) -> bool:
 
 
 def _must_stop(item: Item, current: str) -> bool:
-    """Return whether a resource that stays where it is has to stop for a moment."""
+    """Return whether a resource that stays on its node has to be restarted."""
     if item.is_failed:
         return item.must_stop
     if item.is_blocked:
@@ -57,7 +57,7 @@ def _must_stop(item: Item, current: str) -> bool:
 
 
 def _count_copies(item: Item, current: str, *, can_migrate: bool, must_stop: bool) -> tuple[bool, bool]:
-    """Look at where it runs more than once; return whether it can migrate and whether it has to stop."""
+    """Handle a resource that is active on several nodes; return (can migrate, must stop)."""
     nodes = item.draft.nodes
     count = len(item.active)
     if item.source or item.target:
@@ -74,7 +74,7 @@ def _count_copies(item: Item, current: str, *, can_migrate: bool, must_stop: boo
 
 
 def step(role: Role, goal: Role) -> tuple[Role, str]:
-    """Return the next role on the way to another, and what has to be done for it."""
+    """Return the next role on the way to ``goal``, and the task that reaches it ("" if none is needed)."""
     if role is Role.PROMOTED:
         return Role.UNPROMOTED, "demote"
     if role is Role.STOPPED:
@@ -85,7 +85,7 @@ def step(role: Role, goal: Role) -> tuple[Role, str]:
 
 
 def _restart(item: Item, current: str, *, must_stop: bool, must_promote: bool) -> None:
-    """Note what a restart would take; the rest of the plan may ask for it."""
+    """Create the actions of a restart. Unless they are required now, orders may require them later."""
     item.is_restarting = True
     role = item.role
     while role is not Role.STOPPED:
@@ -100,7 +100,7 @@ def _restart(item: Item, current: str, *, must_stop: bool, must_promote: bool) -
 
 
 def _is_expected(item: Item, node: str) -> bool:
-    """Return whether one of several copies is left alone where it belongs."""
+    """Return whether the instance on a node keeps running under multiple-active=stop_unexpected."""
     return (
         item.stays_where and item.is_restarting and item.next_role > Role.STOPPED and item.assigned == node
     )
@@ -129,7 +129,7 @@ def _do(item: Item, task: str, node: str, *, is_needed: bool) -> None:
 def _end(item: Item, task: str, node: str, *, is_needed: bool) -> None:
     if task == "stop" and item.target:
         if node == item.target == item.assigned:
-            return  # where it migrates to
+            return  # the target of the migration
         is_needed = True
     action = act(item, task, node, is_needed=is_needed)
     if task == "stop" and not item.is_managed:
@@ -147,7 +147,7 @@ def _can_migrate(item: Item, current: str) -> bool:
 
 
 def _migrate(item: Item, current: str) -> None:
-    """Let it move while it runs: its start becomes a formality, its stop the end of the migration."""
+    """Create a live migration. The start becomes a pseudo-action, and the stop ends the migration."""
     draft = item.draft
     start = act(item, "start", item.assigned, is_needed=False)
     stop = act(item, "stop", current, is_needed=False)

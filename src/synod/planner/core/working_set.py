@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A plan in the making: what is known so far of each node, resource and action.
+"""The working state of a plan: its nodes, resources and actions, and the links between them.
 
-Decides nothing but how the pieces hang together. Tables of scores are never changed in place: whoever bends
-one makes a new one, so that an attempt is undone by keeping the old one.
+Score tables are never changed in place. Each change creates a new table, so that an attempt can be undone by
+restoring the old table.
 """
 
 from abc import abstractmethod
@@ -18,7 +18,7 @@ from synod.planner.core.tables import Table, Tables
 
 
 class Action:
-    """Something that may have to be done with a resource, or with a node."""
+    """A possible action on a resource or a node."""
 
     __slots__ = (
         "after", "before", "can_run", "is_formal", "is_needed", "is_queued", "is_remnant", "item",
@@ -26,32 +26,32 @@ class Action:
     )  # fmt: skip
 
     def __init__(self, item: "Item | None", task: str, node: str, *, is_needed: bool) -> None:
-        """Begin with an action that can be done."""
+        """Create an action that can run."""
         self.item = item
         self.task = task
         self.node = node
         self.is_needed = is_needed
         self.can_run = True
         self.is_formal = False
-        """Whether there is nothing to do but to note that it is done."""
+        """Whether this is a pseudo-action, which takes part in ordering but is not executed."""
         self.migrates = False
         self.minimum = 0
         self.needs = Needs.NOTHING
         self.reason = ""
         self.is_queued = False
         self.is_remnant = False
-        """Whether it ends what a live migration has left behind."""
+        """Whether this is the stop on the source node of an otherwise complete live migration."""
         self.before: list[Link] = []
         self.after: list[Link] = []
 
 
 class Link:
-    """Two actions and what the first means for the second."""
+    """An order between two actions; ``rules`` combines flags from ``order_flags``."""
 
     __slots__ = ("first", "rules", "then")
 
     def __init__(self, first: Action, then: Action, rules: int) -> None:
-        """Join two actions; use ``Draft.join``, which knows which are joined already."""
+        """Create a link. Use ``Draft.join`` instead, which avoids duplicates."""
         self.first = first
         self.then = then
         self.rules = rules
@@ -59,7 +59,7 @@ class Link:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Colocation:
-    """A dependent and the primary that it goes with, or avoids."""
+    """A colocation or anti-colocation of a dependent with a primary."""
 
     dependent: "Item"
     primary: "Item"
@@ -68,7 +68,7 @@ class Colocation:
     primary_role: Role = Role.UNKNOWN
     attribute: str = ""
     is_explicit: bool = True
-    """Whether an administrator asked for it."""
+    """Whether the colocation is configured, and not implied by a group or container."""
     has_influence: bool = True
     is_heard: bool = False
     """Whether the dependent's preferences were added to the primary's when it was placed."""
@@ -92,15 +92,15 @@ class Relation:
 
 @dataclass(slots=True, eq=False)
 class Draft:
-    """All that is shared by the parts of one plan."""
+    """The state that all steps of a single plan share."""
 
     cluster: Cluster
     nodes: dict[str, Node] = field(default_factory=dict)
     usable: dict[str, Node] = field(default_factory=dict)
-    """Nodes on which something may be placed at all."""
+    """The nodes on which resources may be placed."""
     tables: Tables = field(init=False)
     has_remote: bool = False
-    """Whether any node is remote or a guest, where attributes may be those of a host."""
+    """Whether any node is a remote or guest node. A guest may use the attributes of its host."""
     load: dict[str, int] = field(default_factory=dict)
     room: dict[str, dict[str, int]] = field(default_factory=dict)
     crowds: Crowds = field(init=False)
@@ -109,11 +109,11 @@ class Draft:
     relations: list[Relation] = field(default_factory=list)
     actions: list[Action] = field(default_factory=list)
     singles: dict[str, Action] = field(default_factory=dict)
-    """Actions of no resource, by name."""
+    """The actions that belong to no resource, by name."""
     queue: deque[Action] = field(default_factory=deque)
 
     def __post_init__(self) -> None:
-        """Copy what changes while the plan is made."""
+        """Copy the parts of the input that planning modifies."""
         self.nodes = {node.name: replace(node) for node in self.cluster.nodes}
         self.has_remote = any(node.is_remote for node in self.nodes.values())
         self.load = {name: self.cluster.load.get(name, 0) for name in self.nodes}
@@ -122,7 +122,7 @@ class Draft:
         self.look()
 
     def dissolve(self) -> None:
-        """Forget it all, piece by piece; to collect such a net as garbage would take longer."""
+        """Drop all items and actions. Breaking their cycles here is faster than garbage collection."""
         for action in self.actions:
             action.before.clear()
             action.after.clear()
@@ -133,20 +133,20 @@ class Draft:
             all_of_them.clear()
 
     def look(self) -> None:
-        """Note which nodes are usable, after the state of one has changed."""
+        """Recompute the usable nodes and reset the table cache, after a node's state has changed."""
         self.usable = {name: node for name, node in self.nodes.items() if node.is_usable}
         self.tables = Tables(self.usable, self.cluster.tunables.floor)
 
     def has_choice(self, table: Table) -> bool:
-        """Return whether a table leaves any node."""
+        """Return whether a table allows any usable node."""
         return self.tables.leading(table)[0] >= self.tables.floor
 
     def order(self, first: "Item", first_task: str, then: "Item", then_task: str, rules: int) -> None:
-        """Say that an action of one resource comes before one of another."""
+        """Order a task of one resource before a task of another resource."""
         self.relations.append(Relation(first, first_task, then, then_task, rules))
 
     def single(self, name: str, node: str = "") -> Action:
-        """Return an action that belongs to no resource."""
+        """Return the named action that belongs to no resource, creating it if necessary."""
         action = self.singles.get(name)
         if action is None:
             action = self.singles[name] = Action(None, name, node, is_needed=False)
@@ -155,7 +155,7 @@ class Draft:
         return action
 
     def join(self, first: Action, then: Action, rules: int) -> bool:
-        """Link two actions; return whether that is news."""
+        """Link two actions; return whether a link was added."""
         if not rules:
             return False
         links = first.after if len(first.after) < len(then.before) else then.before
@@ -168,14 +168,14 @@ class Draft:
         return True
 
     def push(self, action: Action) -> None:
-        """Have an action looked at again."""
+        """Queue an action to be evaluated again."""
         if not action.is_queued:
             action.is_queued = True
             self.queue.append(action)
 
 
 class Item:
-    """One resource in the plan: what all kinds have in common, and what each does in its own way."""
+    """A resource in a plan. Subclasses implement primitives, groups, clones and bundles."""
 
     __slots__ = (
         "active", "acts", "assigned", "children", "counts", "discovery", "draft", "facts", "followed",
@@ -185,7 +185,7 @@ class Item:
     )  # fmt: skip
 
     def __init__(self, draft: Draft, facts: Resource, parent: "Item | None") -> None:
-        """Begin where the facts leave off."""
+        """Initialize the item from its facts, and register it with the draft."""
         self.draft = draft
         self.facts = facts
         self.parent = parent
@@ -212,11 +212,11 @@ class Item:
         self.is_summing = False
         self.is_restarting = False
         self.is_ranked = False
-        """Whether it was decided which instance is promoted."""
+        """Whether the instances have been ranked for promotion."""
         self.stays_where = False
-        """Whether copies that run where they belong are left alone."""
+        """Whether the instance on the assigned node keeps running while surplus instances are stopped."""
         self.counts: dict[str, int] = {}
-        """Instances on each node, for what has instances."""
+        """Node -> the number of instances on it, for a clone or bundle."""
         self.follows: list[Colocation] = []
         self.followed: list[Colocation] = []
         self.likes: list[tuple[Table, Role]] = []
@@ -225,11 +225,11 @@ class Item:
         self.acts: dict[str, list[Action]] = {}
         draft.items[self.id] = self
 
-    # Where it stands in the tree
+    # The resource tree
 
     @property
     def top(self) -> "Item":
-        """The outermost collective around it, not counting a bundle."""
+        """The outermost group or clone that contains the resource, or the resource itself."""
         item = self
         while item.parent is not None and item.parent.kind is not Kind.BUNDLE:
             item = item.parent
@@ -237,14 +237,14 @@ class Item:
 
     @property
     def bundle(self) -> "Item | None":
-        """The bundle around it."""
+        """The bundle that contains the resource; for a bundle, itself."""
         item: Item | None = self
         while item is not None and item.kind is not Kind.BUNDLE:
             item = item.parent
         return item
 
     def is_inside(self, other: "Item") -> bool:
-        """Return whether another resource is around it."""
+        """Return whether ``other`` is an ancestor of this resource."""
         item = self.parent
         while item is not None and item is not other:
             item = item.parent
@@ -258,20 +258,23 @@ class Item:
             yield from child.leaves()
 
     def inner(self) -> Iterator["Item"]:
-        """Yield it and all that is in it."""
+        """Yield this resource and all its descendants."""
         yield self
         for child in self.children:
             yield from child.inner()
 
     def any(self, flag: str) -> bool:
-        """Return whether it or anything in it has a flag."""
+        """Return whether this resource or any descendant has the named flag set."""
         return bool(getattr(self, flag)) or any(child.any(flag) for child in self.children)
 
-    # Where it runs
+    # Placement
 
     @property
     def current(self) -> str:
-        """The node where it runs; of several, the one that counts."""
+        """The node on which the resource is active, or "".
+
+        Among several nodes, prefers a migration's source or, if no fencing is required, a healthy node.
+        """
         active = self.active
         if len(active) < 2:
             return active[0] if active else ""
@@ -283,7 +286,7 @@ class Item:
         return active[0]
 
     def places(self, *, now: bool = False) -> list[str]:
-        """List the nodes on which it is placed, or runs."""
+        """List the assigned nodes, or with ``now`` the nodes on which the resource is active."""
         if not self.children:
             return self.active if now else [self.assigned] if self.assigned else []
         found: dict[str, None] = {}
@@ -292,22 +295,26 @@ class Item:
         return list(found)
 
     def place(self, *, now: bool = False) -> str:
-        """Return the node on which it is placed, or runs, if it is one."""
+        """Return the only node that places() lists, or "" if there is not exactly one."""
         places = self.places(now=now)
         return places[0] if len(places) == 1 else ""
 
     def state(self, *, now: bool) -> Role:
-        """Return the highest role that something in it has, or is to have."""
+        """Return the highest next role of its primitives, or with ``now`` their highest current role."""
         if not self.children:
             return self.role if now else self.next_role
         return max(child.state(now=now) for child in self.children)
 
     def may(self, node: str) -> bool:
-        """Return whether its table leaves a node, usable or not."""
+        """Return whether the resource's table allows a node, whether or not that node is usable."""
         return self.table.get(node, -INFINITY) >= self.draft.tables.floor
 
     def attribute(self, node: str, name: str, *, now: bool = False, as_bundled: bool = False) -> str | None:
-        """Return an attribute of a node as this resource sees it; without a name, the node's own name."""
+        """Return a node attribute, or the node's name if ``name`` is empty.
+
+        For a guest, the host is used instead if the resource has ``uses_host``, or is bundled and
+        ``as_bundled`` is set.
+        """
         row = self.draft.nodes.get(node)
         if row is None:
             return None
@@ -320,7 +327,7 @@ class Item:
         return row.attributes.get(name) if name else row.name
 
     def ban(self, node: str = "") -> None:
-        """Rule out a node, or all."""
+        """Ban the resource and its descendants from a node, or by default from all nodes."""
         nodes = [node] if node else list(self.draft.nodes)
         for item in self.inner():
             item.table = {**item.table, **dict.fromkeys(nodes, -INFINITY)}
@@ -328,7 +335,7 @@ class Item:
             self.assigned = ""
 
     def like(self, node: str, score: int) -> None:
-        """Add points for a node, here and in all members."""
+        """Add a score for a node to the tables of this resource and its descendants."""
         for child in self.children:
             child.like(node, score)
         table = self.table
@@ -337,19 +344,19 @@ class Item:
         })  # fmt: skip
 
     def tables(self) -> list[Table]:
-        """Return its own table and those of all in it, for ``restore``."""
+        """Return the tables of this resource and its descendants, for restore()."""
         return [self.table, *(table for child in self.children for table in child.tables())]
 
     def restore(self, tables: Iterator[Table]) -> None:
-        """Take back all that was done to the tables."""
+        """Restore the tables that tables() returned."""
         self.table = next(tables)
         for child in self.children:
             child.restore(tables)
 
-    # What is done with it
+    # Actions
 
     def find(self, task: str, node: str = "") -> Action | None:
-        """Return its first action of a kind; one that is for no node yet is for this one from now on."""
+        """Return the first action for a task and node. An action without a node gets this node."""
         for action in self.acts.get(task, ()):
             if not node or action.node == node:
                 return action
@@ -359,60 +366,63 @@ class Item:
         return None
 
     def newest(self, task: str, node: str = "") -> Action | None:
-        """Return its last action of a kind, on a node if one is given."""
+        """Return the last action for a task, on ``node`` if that is given."""
         acts = self.acts.get(task)
         if not acts:
             return None
         return next((act for act in reversed(acts) if not node or act.node == node), None)
 
     def enter(self, action: Action) -> None:
-        """Note an action."""
+        """Register an action with this resource and with the draft."""
         self.acts.setdefault(action.task, []).append(action)
         self.draft.actions.append(action)
 
-    # What each kind does in its own way
+    # Methods that depend on the kind of resource
 
     @abstractmethod
     def assign(self, prefer: str, *, stops: bool) -> str:
-        """Choose its node, or those of its members; return it if it is one.
+        """Assign nodes to the resource or its members; return the node if there is a single one.
 
-        ``prefer`` is taken if no node is better. Unless ``stops``, the resource is left undecided when it
-        finds no place.
+        ``prefer`` is chosen if no node is better. If no node is allowed, the resource's next role becomes
+        STOPPED only with ``stops``.
         """
 
     @abstractmethod
     def create_actions(self) -> None:
-        """Say what has to be done to get from where it runs to where it is placed."""
+        """Create the actions that lead from the current state to the assigned nodes and roles."""
 
     @abstractmethod
     def relate(self) -> None:
-        """Say what follows from how it is made up."""
+        """Add the orders and colocations that the structure of the resource implies."""
 
     @abstractmethod
     def attract(self, dependent: "Item", colocation: Colocation) -> int:
-        """Bend the table of a dependent towards where this is placed; or its priority, which is returned."""
+        """Apply a colocation with this primary to a dependent's table or promotion priority.
+
+        Return the change of the priority.
+        """
 
     def follow(self, primary: "Item", colocation: Colocation) -> int:
-        """Have its table, or priority, bent by a primary."""
+        """Apply a colocation with a primary to this dependent; return the change of its priority."""
         return primary.attract(self, colocation)
 
     @abstractmethod
     def leaders(self, asker: "Item", found: list[Colocation]) -> None:
-        """Add the colocations in which it is the dependent, as far as the asker should know them."""
+        """Add the colocations in which this resource is the dependent and that apply to ``asker``."""
 
     @abstractmethod
     def followers(self, asker: "Item", found: list[Colocation]) -> None:
-        """Add the colocations in which it is the primary, as far as the asker should know them."""
+        """Add the colocations in which this resource is the primary and that apply to ``asker``."""
 
     @abstractmethod
     def flags(self, action: Action, node: str) -> tuple[bool, bool]:
-        """Return whether one of its actions is needed and can be done."""
+        """Return whether an action of this resource is required, and whether it can run."""
 
     @abstractmethod
     def obey(self, first: Action, then: Action, node: str, seen: tuple[bool, bool], rule: int) -> None:
-        """Apply one rule of a link to its own action ``then``, and to those that it stands for.
+        """Apply a rule of a link to this resource's action ``then``, and to its members' actions.
 
-        ``seen`` is whether the first action is needed and can be done.
+        ``seen`` holds whether ``first`` is required and whether it can run.
         """
 
     def locate(self, scores: Table, role: Role, discovery: Discovery) -> None:

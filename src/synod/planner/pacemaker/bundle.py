@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Bundles: containers are placed as instances are; what runs inside follows."""
+"""Bundles: the containers are placed like clone instances, and the resources inside follow them."""
 
 from synod.model.attributes import INFINITY
 from synod.planner.core.colocation import add_followers, add_leaders, colocate, keep_to
@@ -15,7 +15,7 @@ from synod.planner.pacemaker.pseudo_actions import formal
 
 
 class Bundle(Item):
-    """A bundle; its children are the parts of all replicas, and the clone of what runs inside."""
+    """A bundle. Its children are the parts of all replicas, and the clone of the bundled resource."""
 
     __slots__ = ()
 
@@ -31,7 +31,7 @@ class Bundle(Item):
         return [self.draft.items[replica.container.id] for replica in self.facts.replicas]
 
     def assign(self, prefer: str, *, stops: bool) -> str:
-        """Place the containers, then what belongs to each, then choose who is promoted."""
+        """Place the containers, then the other parts of each replica, then choose instances to promote."""
         if self.is_assigned or self.is_assigning:
             return ""
         self.is_assigning = True
@@ -72,7 +72,7 @@ class Bundle(Item):
             inside.is_assigning = False
 
     def create_actions(self) -> None:
-        """Act for each part, and add what stands for all."""
+        """Create the actions of all parts, and the bundle's pseudo-actions."""
         for child in self.children:
             if child is not self.inside:
                 child.create_actions()
@@ -84,7 +84,7 @@ class Bundle(Item):
                     formal(self, task, is_needed=False, can_run=True)
 
     def relate(self) -> None:
-        """Tie the parts of each replica together, and the inside to the whole."""
+        """Order and colocate the parts of each replica, and order the inner clone with the bundle."""
         order, items = self.draft.order, self.draft.items
         for replica in self.facts.replicas:
             container = items[replica.container.id]
@@ -114,7 +114,7 @@ class Bundle(Item):
             order_roles(self)
 
     def attract(self, dependent: Item, colocation: Colocation) -> int:
-        """Bend a dependent's table towards the hosts of the containers."""
+        """Apply a colocation with the containers' hosts to a dependent."""
         if not self.is_assigned:
             return 0
         if colocation.dependent.kind > Kind.GROUP:
@@ -140,7 +140,7 @@ class Bundle(Item):
         return 0
 
     def _partner(self, item: Item) -> Item | None:
-        """Return the container on the node of an instance, or on the best that it may have."""
+        """Return the container on an instance's node, or on its best node if it is not placed yet."""
         draft, place = self.draft, item.place()
         table = item.table
         nodes = (
@@ -164,12 +164,12 @@ class Bundle(Item):
         return None
 
     def leaders(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell the containers; and the inside, once its roles matter."""
+        """Add the bundle's colocations for its containers, and for a promotable clone once it is placed."""
         if self._concerns(asker):
             add_leaders(found, self.follows)
 
     def followers(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell the containers; and the inside, once its roles matter."""
+        """Add the bundle's colocations for its containers, and for a promotable clone once it is placed."""
         if self._concerns(asker):
             add_followers(found, self.followed)
 
@@ -182,7 +182,7 @@ class Bundle(Item):
         return inside.is_ranked if asker is inside else asker.is_assigned
 
     def locate(self, scores: Table, role: Role, discovery: Discovery) -> None:
-        """Pass a location on to containers and addresses; one for a role also to the inside."""
+        """Apply a location to containers and addresses, and to the inner clone if it names a role."""
         super().locate(scores, role, discovery)
         for replica in self.facts.replicas:
             for facts in (replica.container, replica.address):
@@ -193,7 +193,7 @@ class Bundle(Item):
             self.inside.likes.append((scores, role))
 
     def flags(self, action: Action, node: str) -> tuple[bool, bool]:
-        """Sum up the containers; for roles, what runs inside."""
+        """Combine the flags of the containers; for promote and demote, those of the inner instances."""
         is_role = action.task.startswith(("promote", "demote"))
         if is_role and self.inside is not None:
             return sum_up(action, self.inside.children, node)

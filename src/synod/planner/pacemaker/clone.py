@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Clones: one resource, or group, in several instances."""
+"""Clones: several instances of a primitive or a group."""
 
 from collections.abc import Sequence
 
@@ -32,12 +32,12 @@ from synod.planner.pacemaker.pseudo_actions import formal, told
 
 
 class Clone(Item):
-    """A clone; its own table says where instances may be."""
+    """A clone. Its own table determines the nodes that its instances may use."""
 
     __slots__ = ()
 
     def assign(self, prefer: str, *, stops: bool) -> str:
-        """Place all instances, then choose who is promoted."""
+        """Place all instances, then choose the instances to promote."""
         if self.is_assigned or self.is_assigning:
             return ""
         self.is_assigning = True
@@ -56,7 +56,7 @@ class Clone(Item):
         return ""
 
     def create_actions(self) -> None:
-        """Act for each instance, and add what stands for all."""
+        """Create the actions of all instances, and the clone's pseudo-actions."""
         for instance in self.children:
             instance.create_actions()
         stand_for(self, self.children)
@@ -70,7 +70,7 @@ class Clone(Item):
                 instance.priority = self.priority
 
     def relate(self) -> None:
-        """Tie instances to the clone, and to each other where they are ordered."""
+        """Order the instances with the clone's pseudo-actions, and with each other if it is ordered."""
         order = self.draft.order
         order(self, "stopped", self, "start", SEQUENCE)
         order(self, "start", self, "running", BLOCKS)
@@ -96,7 +96,7 @@ class Clone(Item):
                     order(instance, task, self, done, SEQUENCE)
 
     def attract(self, dependent: Item, colocation: Colocation) -> int:
-        """Bend a dependent's table towards the instances; interleaved ones go in pairs."""
+        """Apply a colocation with the instances to a dependent. Interleaved instances are paired."""
         if not self.is_assigned:
             return 0
         if self.facts.is_promotable:
@@ -121,25 +121,25 @@ class Clone(Item):
         return change
 
     def leaders(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell its own, and a bundle's."""
+        """Add the clone's colocations as a dependent, and those of its bundle."""
         add_leaders(found, self.follows)
         if self.parent is not None:
             self.parent.leaders(asker, found)
 
     def followers(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell its own, and a bundle's."""
+        """Add the clone's colocations as a primary, and those of its bundle."""
         add_followers(found, self.followed)
         if self.parent is not None:
             self.parent.followers(asker, found)
 
     def locate(self, scores: Table, role: Role, discovery: Discovery) -> None:
-        """Pass a location on to all instances."""
+        """Apply a location to the clone and all its instances."""
         super().locate(scores, role, discovery)
         for instance in self.children:
             instance.locate(scores, role, discovery)
 
     def flags(self, action: Action, node: str) -> tuple[bool, bool]:
-        """Sum up the instances."""
+        """Combine the flags of the instances."""
         return sum_up(action, self.children, node)
 
     def obey(self, first: Action, then: Action, node: str, seen: tuple[bool, bool], rule: int) -> None:
@@ -157,7 +157,7 @@ def instances_of(item: Item | None) -> Sequence[Item]:
 
 
 def order_roles(item: Item) -> None:
-    """Demote before anything is stopped or started, and start before anything is promoted."""
+    """Order demotions before stops and starts, and starts before promotions."""
     order = item.draft.order
     for first, then in (
         ("stopped", "start"), ("stopped", "promote"), ("demoted", "stop"), ("demoted", "start"),

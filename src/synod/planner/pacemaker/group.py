@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Groups: members that run together, one after the other."""
+"""Groups: resources that by default run on the same node and start in order."""
 
 from synod.model.attributes import INFINITY
 from synod.planner.core.colocation import add_followers, add_leader, add_leaders, colocate
@@ -13,12 +13,12 @@ from synod.planner.pacemaker.pseudo_actions import formal
 
 
 class Group(Item):
-    """A group: its first member decides where all go."""
+    """A group. If it is colocated, the first member determines the node of all members."""
 
     __slots__ = ()
 
     def assign(self, prefer: str, *, stops: bool) -> str:
-        """Place the members in turn."""
+        """Place the members in order."""
         if self.is_assigned or self.is_assigning:
             return ""
         self.is_assigning = True
@@ -30,7 +30,7 @@ class Group(Item):
         return next((place for place in places if place), "") if self.facts.is_colocated else ""
 
     def create_actions(self) -> None:
-        """Act for each member, and add what stands for all."""
+        """Create the actions of all members, and the group's pseudo-actions."""
         for member in self.children:
             member.create_actions()
         for task, done in DONE.items():
@@ -39,7 +39,7 @@ class Group(Item):
                 formal(self, done, is_needed=False, can_run=True)
 
     def relate(self) -> None:
-        """Tie each member to the one before it."""
+        """Order and colocate each member with its predecessor."""
         order = self.draft.order
         order(self, "stop", self, "stopped", BLOCKS)
         order(self, "stopped", self, "start", SEQUENCE)
@@ -81,7 +81,7 @@ class Group(Item):
             return
         order(last, "start", member, "start", PULLS | BLOCKS)
         order(member, "stop", last, "stop", SEQUENCE | RESTARTS)
-        if member.active and not last.active:  # a new member before one that runs: that one starts anew
+        if member.active and not last.active:  # a running member restarts after a new predecessor
             order(member, "stop", last, "start", BLOCKS)
         if is_promotable:
             order(last, "promote", member, "promote", PULLS | BLOCKS)
@@ -102,7 +102,7 @@ class Group(Item):
         return change
 
     def attract(self, dependent: Item, colocation: Colocation) -> int:
-        """Attract with the last member where all have to be up, otherwise with the first."""
+        """Apply a mandatory colocation through the last member, and any other through the first."""
         if not self.is_assigned:
             return 0
         if self.facts.is_colocated:
@@ -116,7 +116,10 @@ class Group(Item):
         return change
 
     def leaders(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell the group's partners to its first member; to later ones, if the chain to that is broken."""
+        """Add the group's colocations as a dependent for its first member.
+
+        A later member gets the mandatory ones if an unmanaged member before it breaks the chain.
+        """
         if asker is self or asker is self.children[0]:
             add_leaders(found, self.follows)
             if self.parent is not None:
@@ -134,7 +137,7 @@ class Group(Item):
                 return
 
     def followers(self, asker: Item, found: list[Colocation]) -> None:
-        """Tell the group's dependents to its last member."""
+        """Add the group's colocations as a primary for its last member."""
         if asker is not self and asker is not self.children[-1]:
             return
         add_followers(found, self.followed)
@@ -146,14 +149,14 @@ class Group(Item):
                     member.followers(asker, found)
 
     def locate(self, scores: Table, role: Role, discovery: Discovery) -> None:
-        """Pass a location on: the first member gets the points, the others only the nodes."""
+        """Apply a location. In a colocated group, later members get its nodes with a score of 0."""
         super().locate(scores, role, discovery)
         for member in self.children:
             is_first = member is self.children[0] or not self.facts.is_colocated
             member.locate(scores if is_first else dict.fromkeys(scores, 0), role, discovery)
 
     def flags(self, action: Action, node: str) -> tuple[bool, bool]:
-        """Sum up the members: needed if one is; a completion can only come if all can be done."""
+        """Combine the members' flags: required if any is. A completion can run only if all can run."""
         needed, can_run = False, True
         for member in self.children:
             task = action.task if member.children else UNDONE.get(action.task, action.task)
@@ -169,7 +172,7 @@ class Group(Item):
         return needed, can_run
 
     def obey(self, first: Action, then: Action, node: str, seen: tuple[bool, bool], rule: int) -> None:
-        """Apply the rule to the group's action, and to that of each member."""
+        """Apply the rule to the group's action and to the same action of each member."""
         apply(self.draft, first, then, seen, rule)
         for member in self.children:
             theirs = member.newest(then.task, node)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Instances of clones and containers of bundles: who is placed first, and how many fit on a node."""
+"""Instances of clones and containers of bundles: their order of placement, distribution and pairing."""
 
 from collections.abc import Iterable, Sequence
 from functools import cmp_to_key
@@ -22,7 +22,7 @@ def number(item: Item) -> int:
 
 
 def in_turn(instances: Iterable[Item]) -> list[Item]:
-    """Sort instances: those that run well where they may run first."""
+    """Sort instances for placement. Healthy instances that run on an allowed node come first."""
     return sorted(instances, key=cmp_to_key(compare))
 
 
@@ -74,7 +74,7 @@ def _parent_table(item: Item) -> Iterable[str]:
 
 
 def _partners_like(item: Item, node: str) -> int:
-    """Return what the partners of an instance have to say of the node where it runs."""
+    """Return the score that the resources colocated with an instance give to its current node."""
     table = {node: item.draft.nodes[node].score}
     for colocation in leaders(item):
         factor = single(colocation.score / INFINITY)
@@ -86,11 +86,14 @@ def _partners_like(item: Item, node: str) -> int:
     return table[node]
 
 
-# Placing them
+# Placement
 
 
 def spread_out(parent: Item, instances: Sequence[Item], total: int, per_node: int) -> None:
-    """Place up to so many instances: first those that may stay, as long as they are spread evenly."""
+    """Place up to ``total`` instances, at most ``per_node`` on each node.
+
+    Running instances first keep their nodes, as far as that allows an even distribution.
+    """
     usable = parent.draft.usable
     parent.counts = {}
     available = sum(node in usable for node in parent.table)
@@ -120,7 +123,7 @@ def _may_stay(parent: Item, instance: Item, even: int) -> str:
 
 
 def _keep(parent: Item, instance: Item, node: str, per_node: int, available: int) -> bool:
-    """Place an instance where it runs; leave it for later if it would rather go elsewhere."""
+    """Assign an instance to its current node; return False, and defer it, if it prefers another node."""
     if node not in instance.draft.usable or not instance.may(node):
         return False
     tables, table, counts = instance.tables(), parent.table, dict(parent.counts)
@@ -133,7 +136,7 @@ def _keep(parent: Item, instance: Item, node: str, per_node: int, available: int
         if not chosen:
             instance.is_assigned = False
             break
-        reserved += 1  # others may have that place
+        reserved += 1  # reserve the preferred node for another instance, and retry
         take_back(instance)
         chosen = ""
     parent.table, parent.counts = table, counts
@@ -163,11 +166,11 @@ def _place(parent: Item, instance: Item, prefer: str, per_node: int) -> str:
     return chosen
 
 
-# Partners among the instances of another clone
+# Pairing with the instances of another clone
 
 
 def matches(instance: Item, node: str, role: Role, attribute: str | None, *, now: bool) -> bool:
-    """Return whether an instance is on a node, or on one with the same attribute, in a role."""
+    """Return whether an instance has ``role`` and is on ``node``, or on a node with an equal attribute."""
     if role is not Role.UNKNOWN and instance.state(now=now) is not role:
         return False
     place = "" if instance.any("is_blocked") else instance.place(now=now)
@@ -184,7 +187,7 @@ def partner(
     item: Item, instances: Sequence[Item], *, now: bool = False, role: Role = Role.UNKNOWN,
     attribute: str | None = None,
 ) -> Item | None:  # fmt: skip
-    """Return the instance on the node of an item; if that has none, on the best node that it may have."""
+    """Return the instance on an item's node, or on its best node if the item has no node."""
     node = item.place(now=now)
     draft = item.draft
     nodes = (
@@ -206,11 +209,11 @@ def partner(
     return None
 
 
-# What a collective's actions stand for
+# Pseudo-actions of a collective
 
 
 def sum_up(action: Action, instances: Sequence[Item], node: str) -> tuple[bool, bool]:
-    """Return whether any instance needs an action, and whether any can do it."""
+    """Return whether an action is required for any instance, and whether it can run for any."""
     needed = can_run = False
     for instance in instances:
         task = action.task.removesuffix(TOLD)
@@ -230,7 +233,7 @@ def pass_on(
     item: Item, first: Action, then: Action, node: str, seen: tuple[bool, bool], rule: int,
     instances: Sequence[Item], others: Sequence[Item],
 ) -> None:  # fmt: skip
-    """Apply a rule to the instances that an action stands for: in pairs if they are interleaved."""
+    """Apply a rule to the instances' actions behind a pseudo-action, in pairs if they are interleaved."""
     if others and _are_paired(first, then):
         _pass_on_in_pairs(first, then, node, rule, instances, others)
         return
@@ -271,7 +274,7 @@ def _pass_on_in_pairs(
 
 
 def _instance_action(instance: Item, task: str, node: str, *, is_first: bool) -> Action | None:
-    """Return an instance's action; of a container, that of what runs inside where that counts."""
+    """Return an instance's action. For a container, some tasks use the resource inside instead."""
     inside: Item | None = None
     bundle = instance.parent
     is_about_child = task != "stop" if is_first else task in ("promote", "demote")
@@ -283,7 +286,7 @@ def _instance_action(instance: Item, task: str, node: str, *, is_first: bool) ->
 
 
 def stand_for(item: Item, instances: Sequence[Item]) -> None:
-    """Make the collective's own actions, once those of the instances are known."""
+    """Create a collective's start and stop pseudo-actions, after the actions of its instances."""
     starts = stops = is_active = False
     for leaf in [leaf for instance in instances for leaf in instance.leaves()]:
         is_active = is_active or bool(leaf.active)

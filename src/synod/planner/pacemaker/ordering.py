@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Orders become links, once it is known which actions there are."""
+"""Converts orders between resources to links between their actions."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ from synod.planner.core.working_set import Action, Draft, Item, Relation
 
 
 def link(draft: Draft) -> None:
-    """Turn orders into links, now that all actions are known."""
+    """Create the links for all orders. Call this after all actions were created."""
     for relation in [also for one in draft.relations for also in _with_migrations(one)]:
         for first in _firsts(relation):
             for then in _thens(relation):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What comes of a draft: actions in order, and where everything is when they are done."""
+"""The result of a plan: the ordered actions, and the placement of all resources after these actions."""
 
 from dataclasses import dataclass
 from heapq import heapify, heappop, heappush
@@ -20,7 +20,7 @@ from synod.planner.core.working_set import Action, Draft, Item, Link
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlannedAction:
-    """One thing to be done, and why: a word, perhaps with a colon and what it is about."""
+    """An action to execute. ``reason`` is a keyword, optionally followed by a colon and details."""
 
     task: str
     resource: str
@@ -30,7 +30,7 @@ class PlannedAction:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """Where a resource will be, the scores that decided it, and why it runs nowhere if it does not."""
+    """The final nodes of a resource, its scores, and a reason if it is unmanaged or has no node."""
 
     resource: str
     nodes: tuple[tuple[str, Role], ...]
@@ -40,7 +40,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """What to do, in order, and what comes of it."""
+    """The resulting placement, the actions in order, and the nodes that are fenced."""
 
     places: tuple[Place, ...]
     actions: tuple[PlannedAction, ...]
@@ -48,7 +48,7 @@ class Plan:
 
 
 def conclude(draft: Draft) -> Plan:
-    """Put a settled draft into words."""
+    """Return the plan for a draft whose links have been propagated."""
     actions = in_order(draft)
     fenced = [action.node for action in actions if action.task.startswith(FENCE)]
     roles = _play(draft, actions, fenced)
@@ -68,7 +68,7 @@ def conclude(draft: Draft) -> Plan:
 
 
 def _cause(action: Action) -> str:
-    """Say why something is done for which no other action is to blame."""
+    """Return the reason for an action that no other action has caused."""
     item = action.item
     if item is None:
         return "leaves"
@@ -108,7 +108,7 @@ def _is_due(draft: Draft, action: Action) -> bool:
 
 
 def in_order(draft: Draft) -> list[Action]:
-    """Return what will be done, each after what it has to wait for."""
+    """Return the actions that will be executed, in topological order."""
     place = {action: number for number, action in enumerate(draft.actions)}
     due = {action for action in draft.actions if _is_due(draft, action)}
     waits = {action: sum(_counts(link) and link.first in due for link in action.before) for action in due}
@@ -123,7 +123,7 @@ def in_order(draft: Draft) -> list[Action]:
                 waits[link.then] -= 1
                 if not waits[link.then]:
                     heappush(ready, place[link.then])
-    if len(done) < len(due):  # orders that contradict each other: as they were made
+    if len(done) < len(due):  # a cycle of orders: use the order of creation
         done += [action for action in draft.actions if action in due and waits[action] > 0]
     return done
 
@@ -144,7 +144,7 @@ def _counts(link: Link) -> bool:
 
 
 def _play(draft: Draft, actions: list[Action], fenced: list[str]) -> dict[Item, dict[str, Role]]:
-    """Carry the actions out on paper."""
+    """Simulate the actions, and return the resulting nodes and roles of each primitive."""
     roles: dict[Item, dict[str, Role]] = {}
     for top in draft.tops:
         for leaf in top.leaves():

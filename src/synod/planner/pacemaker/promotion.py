@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Promotion: which instances of a promotable clone get the better role.
+"""Chooses the instances of a promotable clone that are promoted.
 
-The points come from node attributes that resource agents set, ``master-NAME``. Source: planner
-semantics, 10.
+Promotion scores come from the node attributes ``master-NAME``, which resource agents set. Source:
+Pacemaker's pcmk_sched_promotable.c.
 """
 
 from functools import cmp_to_key
@@ -16,7 +16,7 @@ from synod.planner.pacemaker.instances import compare, partner
 
 
 def prefer_promotable(clone: Item) -> None:
-    """Before instances are placed: let them go where they could be promoted."""
+    """Add positive promotion scores to the instances' tables, before the instances are placed."""
     usable = clone.draft.usable
     for instance in clone.children:
         table = dict(instance.table)
@@ -30,7 +30,7 @@ def prefer_promotable(clone: Item) -> None:
 
 
 def _points(item: Item, node: str) -> int | None:
-    """Return the points of an instance for being promoted on a node; None if there are none at all."""
+    """Return an instance's promotion score on a node, or None if it has no score there."""
     if item.children:
         points = [_points(child, node) for child in item.children]
         return None if all(one is None for one in points) else sum(one or 0 for one in points)
@@ -44,7 +44,7 @@ def _points(item: Item, node: str) -> int | None:
 
 
 def _applies(item: Item, node: str) -> bool:
-    """Return whether the attribute of a node is about this instance, which may run there."""
+    """Return whether an instance may run on a node, and the node's promotion score refers to it."""
     return item.may(node) and _is_about(item, node)
 
 
@@ -59,7 +59,7 @@ def _is_about(item: Item, node: str) -> bool:
 
 
 def promote(clone: Item) -> None:
-    """After instances are placed: give the best of them the better role."""
+    """Assign the promoted role to the best instances, after the instances were placed."""
     clone.counts = {}
     for instance in clone.children:
         _weigh(clone, instance)
@@ -70,7 +70,7 @@ def promote(clone: Item) -> None:
 
 
 def _weigh(clone: Item, instance: Item) -> None:
-    """Add up what speaks for promoting an instance where it is placed."""
+    """Compute an instance's promotion priority on its assigned node."""
     if instance.state(now=True) is Role.STARTED:
         for item in instance.inner():
             item.role = Role.UNPROMOTED if item.role is Role.STARTED else item.role
@@ -93,7 +93,7 @@ def _weigh(clone: Item, instance: Item) -> None:
 
 
 def _rank(clone: Item) -> None:
-    """Let those that go with the promoted one have a say, then sort."""
+    """Add the preferences of resources colocated with the promoted role, then sort the instances."""
     clone.is_summing = clone.is_ranked = True
     for instance in clone.children:
         node = instance.place()
@@ -142,7 +142,7 @@ def _choose(clone: Item, instance: Item, count: int) -> bool:
 
 
 def _may_be_promoted(clone: Item, item: Item) -> str:
-    """Return the node on which something can be promoted, with all that is in it."""
+    """Return the node on which a resource and all its children can be promoted, or ""."""
     if not all(_may_be_promoted(clone, child) for child in item.children):
         return ""
     node = item.place()
@@ -158,7 +158,10 @@ def _may_be_promoted(clone: Item, item: Item) -> str:
 
 
 def attract_by_role(clone: Item, dependent: Item, colocation: Colocation) -> int | None:
-    """Bend a dependent's table or priority towards instances in a role; None if roles do not matter."""
+    """Apply a colocation with a role of the clone to a dependent's table or promotion priority.
+
+    Return the change of the priority, or None if the caller has to apply the colocation without roles.
+    """
     if colocation.primary_role is Role.UNKNOWN:
         return None
     if dependent.is_assigned:

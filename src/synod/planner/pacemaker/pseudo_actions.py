@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Actions that stand for what members or instances do; nobody carries them out."""
+"""Pseudo-actions, which represent the actions of a collective's members in orders and are not executed."""
 
 from synod.planner.core.order_flags import PULLS, TOLD
 from synod.planner.core.working_set import Action, Item
 
 
 def formal(item: Item, task: str, *, is_needed: bool, can_run: bool) -> Action:
-    """Return the action of a collective that stands for those of its parts."""
+    """Return a collective's pseudo-action for a task, creating it if necessary."""
     action = item.find(task)
     if action is None:
         action = Action(item, task, "", is_needed=is_needed)
@@ -19,7 +19,7 @@ def formal(item: Item, task: str, *, is_needed: bool, can_run: bool) -> Action:
 
 
 def told(item: Item, complete: Action) -> None:
-    """Add the moment when all instances have been told that something is complete, if they are told."""
+    """Add the pseudo-action for notifying all instances of a completion, if notifications are enabled."""
     if item.facts.notifies:
         heard = formal(item, complete.task + TOLD, is_needed=complete.is_needed, can_run=complete.can_run)
         item.draft.join(complete, heard, PULLS)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Remote nodes and guests: what happens there needs a connection; who cannot be reached may be fenced."""
+"""Remote and guest nodes: orders their actions around the connection, and fences unreachable nodes."""
 
 from enum import Enum
 
@@ -11,12 +11,12 @@ from synod.planner.core.working_set import Action, Draft, Item, Relation
 
 
 class Reach(Enum):
-    """What becomes of a connection."""
+    """The state of a connection in this plan."""
 
     UNKNOWN = "unknown"
     ALIVE = "alive"
     RESTING = "resting"
-    """It is made anew, from another node."""
+    """The connection is being established again from another node."""
     FAILED = "failed"
     STOPPED = "stopped"
 
@@ -40,7 +40,10 @@ def _reach(draft: Draft, node: Node) -> Reach:
 
 
 def look(draft: Draft) -> None:
-    """Probe where the outcome matters for the plan: on nodes that cannot answer at the moment."""
+    """Schedule the probes that affect the plan, which are those on nodes that cannot answer now.
+
+    Also mark an offline remote node for fencing if its connection has failed.
+    """
     if not draft.cluster.tunables.probes:
         return
     for node in list(draft.nodes.values()):
@@ -77,7 +80,7 @@ def _is_looked_for(leaf: Item, node: Node) -> bool:
 
 
 def _hold_starts(item: Item, probe: Action) -> None:
-    """Let starts wait for a probe; if that cannot be done, what runs nowhere does not start."""
+    """Order starts after a probe. If the probe cannot run, an inactive resource does not start."""
     relations = item.draft.relations
     is_blocking = not probe.can_run and not item.active
     relations.append(Relation(probe, "", item, "start", SEQUENCE | (BLOCKS if is_blocking else 0)))
@@ -88,7 +91,7 @@ def _hold_starts(item: Item, probe: Action) -> None:
 
 
 def connect(draft: Draft) -> None:
-    """Order what happens on remote nodes and guests after their connection, or before its end."""
+    """Order the actions on remote and guest nodes after their connection's start, or before its stop."""
     if not any(node.is_remote for node in draft.nodes.values()):
         return
     for action in list(draft.actions):

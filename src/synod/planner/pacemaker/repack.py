@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Makes room: what fits nowhere may fit when others move.
+"""Moves as few resources as possible to make room for resources that fit on no node.
 
-Decides which of them, as few as possible. Placing one resource after the other, as Pacemaker does, leaves
-some stopped for which there would be room. What must run together moves together; clones, bundles and what
-has to do with them stay where they are.
+Pacemaker places one resource after the other, which can leave a resource stopped although a placement for
+all exists. Resources that must run together move together. Clones, bundles and resources that are colocated
+with them do not move.
 """
 
 
@@ -15,7 +15,10 @@ from synod.planner.pacemaker.resources import begin
 
 
 def repair(draft: Draft) -> list[Location]:
-    """Find places for what found none; return where everything goes then, or nothing if that is no use."""
+    """Search nodes for the unplaced resources.
+
+    Return locations that pin all movable resources to the result, or an empty list if nothing was gained.
+    """
     blocks = _blocks(draft)
     search = Search(draft, blocks)
     stopped = [block for block in blocks if not block.node and block.scores]
@@ -29,7 +32,7 @@ def repair(draft: Draft) -> list[Location]:
 
 
 def _blocks(draft: Draft) -> list[Block]:
-    """Put together what must run together, as far as it can be moved at all."""
+    """Group the movable resources into blocks that must run on the same node."""
     above: dict[str, str] = {}
 
     def find(name: str) -> str:
@@ -60,7 +63,7 @@ def _blocks(draft: Draft) -> list[Block]:
 
 
 def _is_simple(item: Item) -> bool:
-    """Return whether a resource can be placed elsewhere without asking others."""
+    """Return whether a resource is a managed primitive or colocated group that the search may move."""
     facts = item.facts
     is_whole = item.kind is Kind.PRIMITIVE or (item.kind is Kind.GROUP and facts.is_colocated)
     leaves = list(item.leaves())

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Builds the tree of resources, and what is known of each node for each of them before any is placed."""
+"""Builds the tree of resources and computes their initial node scores, before any resource is placed."""
 
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -22,7 +22,7 @@ _KINDS: Final[Mapping[Kind, Callable[[Draft, Resource, Item | None], Item]]] = {
 
 
 def begin(cluster: Cluster) -> Draft:
-    """Turn facts into a draft in which nothing is placed yet."""
+    """Return a draft of a cluster in which no resource is placed yet."""
     draft = Draft(cluster)
     draft.tops = [_grow(draft, resource, None) for resource in cluster.resources]
     for item in list(draft.items.values()):
@@ -56,7 +56,7 @@ def _grow(draft: Draft, facts: Resource, parent: Item | None) -> Item:
 
 
 def _relate(draft: Draft) -> None:
-    """Enter the colocations and orders that somebody asked for."""
+    """Register the configured colocations and orders."""
     items, cluster = draft.items, draft.cluster
     for pair in cluster.pairs:
         one, other = items[pair.dependent], items[pair.primary]
@@ -77,7 +77,7 @@ def _relate(draft: Draft) -> None:
 
 
 def _keep_apart(draft: Draft, first: Item, first_role: Role, then: Item, then_role: Role) -> None:
-    """Let two that avoid each other never meet on a node while they move."""
+    """Order the actions of two anti-colocated resources, so that they never overlap on a node."""
     leaves = {Role.PROMOTED: ("demote",), Role.UNPROMOTED: ("stop", "promote")}.get(first_role, ("stop",))
     comes = {Role.PROMOTED: ("promote",), Role.UNPROMOTED: ("start", "demote")}.get(then_role, ("start",))
     for one in leaves:
@@ -98,7 +98,7 @@ def _open(draft: Draft, order: Gate) -> None:
 
 
 def _miss(item: Item, ticket: Ticket) -> None:
-    """Apply what the want of a ticket means, to each instance and member."""
+    """Apply the loss policy of a missing ticket to each primitive of a resource."""
     if ticket.role is Role.PROMOTED:
         item.tickets.append(Role.PROMOTED)
     for leaf in item.leaves():
@@ -118,7 +118,7 @@ def _miss(item: Item, ticket: Ticket) -> None:
 
 
 def _lock(item: Item) -> None:
-    """Keep resources for a node that is being shut down, or was."""
+    """Apply shutdown-lock: confine a resource to its node while that node is shutting down or is down."""
     if item.kind is Kind.GROUP:
         for member in item.children:
             _lock(member)
@@ -133,7 +133,7 @@ def _lock(item: Item) -> None:
 
 
 def _weigh_nodes(draft: Draft) -> None:
-    """Add health and stickiness, and rule out where it failed too often or is not looked for."""
+    """Add health and stickiness scores, and apply migration thresholds and exclusive discovery."""
     sick = [node for node in draft.nodes.values() if node.health]
     for top in draft.tops:
         for node in sick:

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The general planner: from a cluster's facts to a plan.
+"""Computes the plan for a Pacemaker configuration.
 
-First everything is placed, in order of priority; then what that takes is put down as actions; then the links
-between actions tell what follows: who has to stop, who cannot start. Pure: the facts are left as they are.
+The planner first places all resources in order of priority, then creates the actions that the placement
+needs. Finally it propagates the orders between the actions, which may require more stops or block starts.
+The input is not modified.
 """
 
 from dataclasses import replace
@@ -21,7 +22,7 @@ from synod.planner.pacemaker.resources import begin
 
 
 def plan(cluster: Cluster) -> Plan:
-    """Decide where everything runs, and what has to be done for it."""
+    """Decide where each resource runs, and which actions lead to that placement."""
     draft = _place(cluster)
     if cluster.tunables.repairs:
         places = repair(draft)
@@ -41,7 +42,7 @@ def plan(cluster: Cluster) -> Plan:
 
 
 def _place(cluster: Cluster) -> Draft:
-    """Place one after the other, connections first."""
+    """Place the resources one after the other, connection resources first."""
     draft = begin(cluster)
     if cluster.tunables.strategy is not Strategy.DEFAULT:
         _sort(draft)
@@ -55,7 +56,7 @@ def _place(cluster: Cluster) -> Draft:
 
 
 def _sort(draft: Draft) -> None:
-    """Where capacities count, place first what likes its nodes most."""
+    """Sort the resources for placement with capacities: by priority, then by their node scores."""
     table = {name: node.score for name, node in draft.nodes.items()}
     nodes = sorted(draft.nodes, key=lambda name: (-table[name] if name in draft.usable else 1, name))
     if draft.cluster.tunables.strategy is Strategy.BALANCED:

@@ -1,2 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Grants for annotated units: the planner that the leader runs. Start reading at plan.py."""
+"""The planner that the leader runs: it makes and revokes the grants of annotated units.
+
+plan.py decides which instances to place or move, placer.py chooses their nodes, and constraints.py scores
+the nodes. Start reading at plan.py.
+"""

@@ -18,7 +18,7 @@ from synod.planner.units.score import Reason
 
 
 class Affinities:
-    """Knows what units would like of each other, for one plan."""
+    """Evaluates the affinities between units, for a single plan."""
 
     def __init__(self, state: ClusterState, nodes: list[NodeName]) -> None:
         self._state = state
@@ -26,7 +26,7 @@ class Affinities:
         self._spots: dict[UnitName, list[NodeName]] = {}
 
     def concern(self, row: Row) -> bool:
-        """Return whether a unit likes or dislikes others, or they do so."""
+        """Return whether a unit has an affinity to another unit, or is the target of an affinity."""
         has_own = row.spec is not None and (row.spec.prefer_with or row.spec.prefer_apart)
         return bool(has_own) or row.unit in self._state.edges.judged_by
 
@@ -54,7 +54,7 @@ class Affinities:
             yield Reason(-affinity.score, f"{other.unit} can run only there and has {key}={affinity}")
 
     def _find_spots(self, row: Row) -> list[NodeName]:
-        """List the nodes on which a unit may run, whatever runs where."""
+        """List the nodes on which a unit may run, regardless of the placement of other units."""
         if row.unit not in self._spots:
             self._spots[row.unit] = [name for name in self._nodes if self._may_run(row, name)]
         return self._spots[row.unit]
@@ -69,7 +69,7 @@ class Affinities:
 
 
 def _is_to_be_placed(row: Row, placed: Placed) -> bool:
-    """Whether a unit has no place but one that it leaves: of two that move, either may be down first."""
+    """Whether a unit has no node except those it is leaving. Of two moving units, either may stop first."""
     leaving = [grant.node for grant in row.grants.values() if grant.is_revoked]
     return all(node in leaving for node in placed.get(row.unit, ()))
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Room on nodes in the words of the core: what there is of it, and who could move to make some.
+"""Translates capacities (Uses=) and spreads (Spread=) to the types of the planner core.
 
-Keeping accounts of it, and searching for who should move, are the core's.
+The core tracks the free capacity, and searches for moves that make room.
 """
 
 from collections import ChainMap
@@ -18,16 +18,16 @@ from synod.planner.units.move_check import stranded
 from synod.planner.units.score_tables import ScoreTables
 
 PLENTY: Final = AMOUNT_MAX**2
-"""What every node has when nobody counts: more than all units together can ask for."""
+"""Each node's capacity if the strategy ignores capacities: more than all units together can use."""
 
 
 def sized(state: ClusterState) -> list[Row]:
-    """List the units for which it matters what else is on a node."""
+    """List the units that have Uses= or Spread=."""
     return [row for row in state.rows.values() if row.spec is not None and row.spec.needs_room]
 
 
 def waiting(rows: list[Row]) -> list[Row]:
-    """List those of them that are to run and have too few instances: they may wait for room."""
+    """List the units that should run but have too few instances, and so may be waiting for capacity."""
     return [
         row for row in rows
         if row.is_due and row.spec is not None and len(row.counted) < (row.spec.instances or 0)
@@ -35,7 +35,7 @@ def waiting(rows: list[Row]) -> list[Row]:
 
 
 def describe(nodes: list[NodeRow], rows: list[Row], strategy: Strategy) -> list[Node]:
-    """Tell the core of nodes: what they have, and where they are, as far as units ask for that."""
+    """Return the core's nodes, with the capacities and attributes that Uses= and Spread= refer to."""
     is_counted = strategy is not Strategy.DEFAULT
     specs = [row.spec for row in rows if row.spec is not None]
     kinds = dict.fromkeys(use.attribute for spec in specs for use in spec.uses)
@@ -52,7 +52,7 @@ def describe(nodes: list[NodeRow], rows: list[Row], strategy: Strategy) -> list[
 
 
 def crowds(rows: list[Row]) -> list[Spread]:
-    """Tell the core of sets that are spread: each unit as often as it is to have instances."""
+    """Return the core's spreads. A unit is a member once for each of its instances."""
     found: dict[tuple[str, str, int], list[str]] = {}
     for row in rows:
         if row.spec is None or not (row.is_due or row.grants):
@@ -69,11 +69,11 @@ def crowds(rows: list[Row]) -> list[Spread]:
 def blocks(
     state: ClusterState, score_tables: ScoreTables, row: Row, rows: list[Row], placed: Placed
 ) -> list[Block]:
-    """Return what the core may move about to make room: first the unit itself, then who could go elsewhere.
+    """Return the blocks for the core's search: first the unit itself, then the units that may be moved.
 
-    Those are units of no higher priority with one instance, which follow nobody and are followed by nobody,
-    without Manage=no, and which could start again. What runs counts as a move; what is being placed, or has
-    to leave anyway, does not.
+    A unit may be moved if it has a single instance and no higher priority, takes part in no ColocateWith=,
+    is not pinned or left alone (Manage=no), and could start again. Moving a running unit costs one move. A
+    unit that is only being placed, or has to leave its node anyway, costs nothing.
     """
     edges, spec = state.edges, row.spec
     found = [_block(state, score_tables, row, "", placed)]

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What speaks for a node and against it, and what rules out every node.
+"""The placement rules: the reasons for and against a node, and the reasons that rule out all nodes.
 
-Decides nothing else: adding up and choosing is the core's business. The words are those of synod-unit(5),
-because users read them.
+The core adds up the scores and chooses a node. Users read the texts of the reasons, so they use the terms of
+synod-unit(5).
 """
 
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
@@ -19,11 +19,11 @@ from synod.model.unit_state import DOWN_STATES, UP_STATES
 from synod.planner.units.score import Reason
 
 Placed = MutableMapping[UnitName, tuple[NodeName, ...]]
-"""Where units are, counting decisions of the plan being made."""
+"""Unit -> its nodes, including the decisions that the current plan has made so far."""
 
 
 def refusal(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> str:
-    """Say why a node may not run one more instance of a unit; empty when it may, or when room is made."""
+    """Return why a node may not run another instance; "" if it may, or if other units would make room."""
     return next(
         (reason.text for reason in obstacles(state, row, node, placed) if reason.yielding is None), ""
     )
@@ -35,7 +35,7 @@ def obstacles(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> I
 
 
 def reasons(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Iterator[Reason]:
-    """Yield all that a unit itself has to say of a node, for one more instance."""
+    """Yield the reasons from a unit's own rules for and against another instance on a node."""
     if row.spec is None:
         yield Reason(-INFINITY, state.absence(row.unit))
         return
@@ -44,7 +44,7 @@ def reasons(state: ClusterState, row: Row, node: NodeRow, placed: Placed) -> Ite
 
 
 def lasting(spec: UnitSpec, node: NodeRow) -> Iterator[Reason]:
-    """Yield what follows from the annotation and the node alone, whatever runs where."""
+    """Yield the reasons that depend only on the annotation and the node, and not on any placement."""
     for text in (_unfit(node), barred(spec, node)):
         if text:
             yield Reason(-INFINITY, text)
@@ -56,7 +56,7 @@ def lasting(spec: UnitSpec, node: NodeRow) -> Iterator[Reason]:
 
 
 def preference_score(spec: UnitSpec, node: NodeRow) -> int:
-    """Add up what Prefer= says of a node."""
+    """Return the sum of the Prefer= scores of a node."""
     return sum(one.points(node.attribute(one.attribute)) or 0 for one in spec.prefer)
 
 
@@ -87,7 +87,7 @@ def _passing(
 
 
 def awaited(state: ClusterState, row: Row) -> NodeName | None:
-    """Name the node for which a unit stays down, as long as that is away (OnNodeShutdown=wait)."""
+    """Return the node for which a unit waits (OnNodeShutdown=wait), or None once that node is online."""
     node = state.nodes.get(row.awaited) if row.awaited is not None else None
     return node.name if node is not None and node.state is not NodeState.ONLINE else None
 
@@ -141,7 +141,7 @@ def _partners(state: ClusterState, spec: UnitSpec, node: NodeName, placed: Place
 
 
 def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: NodeName) -> bool:
-    """Whether a unit that is over when it is done was that there, or will be before the next start."""
+    """Whether the oneshot unit ``other`` has completed on a node, or will before ``unit`` next starts."""
     row, mine = state.rows.get(other), state.rows.get(unit)
     if row is None or not row.is_done:
         return False
@@ -153,7 +153,8 @@ def is_done_for(state: ClusterState, other: UnitName, unit: UnitName, node: Node
 def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -> bool:
     """Whether an instance of a unit is on a node, or will be.
 
-    What runs everywhere has no grants: it is where nobody has said that it is down since it was asked for.
+    A per-node unit has no grants. It counts as present on an allowed node if it is up there, or if it should
+    run and has not been reported down there since its start was requested.
     """
     row = state.rows.get(unit)
     if row is None or row.spec is None or row.spec.is_exclusive:
@@ -165,10 +166,11 @@ def is_at(state: ClusterState, unit: UnitName, node: NodeName, placed: Placed) -
 
 
 def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> bool:
-    """Whether a unit is not on a node any more, so that what follows it has no business there.
+    """Whether a unit has left a node, so that the units colocated with it should leave too.
 
-    Of a single instance that is known by where it was last: a change of annotations moves nothing. What goes
-    with one of several may need just that one, and moves however it came to be without.
+    A unit with a single instance has left only the node on which it last ran, so that a change of
+    annotations moves nothing. With several instances, any node without an instance counts, because a
+    colocated unit may need the instance on its own node.
     """
     if row.spec is None or node in row.found or is_at(state, row.unit, node, placed):
         return False
@@ -178,7 +180,7 @@ def has_left(state: ClusterState, row: Row, node: NodeName, placed: Placed) -> b
 
 
 def is_heard(other: Row, row: Row) -> bool:
-    """Whether a unit's preferences count for a unit that it is placed with or apart from (Influence=)."""
+    """Whether the preferences of ``other`` affect the placement of ``row`` (Influence=)."""
     return other.spec is None or other.spec.has_influence or not row.has_been_up
 
 
@@ -193,10 +195,10 @@ def _is_up_elsewhere(state: ClusterState, unit: UnitName, node: NodeName, placed
 
 
 def makes_room(state: ClusterState, weaker: UnitSpec, spec: UnitSpec) -> bool:
-    """Whether one of two units that keep apart leaves a node when the other one has no place.
+    """Whether ``weaker`` has to leave its node when ``spec`` has no other node.
 
-    Not one that has to be there as well, whoever says so: sent away, it would come back at once. Nor one
-    that is left alone, or that runs on without its ticket.
+    That requires a lower priority. A unit that ``spec`` needs on the same node does not leave, because it
+    would return immediately. Nor does a unit that is left alone, or that keeps running without its ticket.
     """
     known = state.rows.get(weaker.unit)
     is_fixed = not weaker.is_managed or (known is not None and (known.is_frozen or known.is_left_alone))
@@ -206,10 +208,10 @@ def makes_room(state: ClusterState, weaker: UnitSpec, spec: UnitSpec) -> bool:
 
 
 def required_partners(state: ClusterState, spec: UnitSpec) -> dict[UnitName, None]:
-    """List the units without which the node that one goes to would be none for it any more.
+    """List the units that must stay on a node for that node to remain eligible for a unit.
 
-    Those are the ones that it has to be with, and what those of them need that run everywhere: these have no
-    grant that would keep the place until they are back.
+    These are the units that it is colocated with, transitively, and the providers of the per-node units
+    among them. A per-node unit has no grant that would keep its place until its providers are back.
     """
     company = _closure(state, spec.colocate_with, lambda other: other.colocate_with)
     specs = [row.spec for row in map(state.rows.get, company) if row is not None and row.spec is not None]
@@ -230,7 +232,7 @@ def _closure(
 
 
 def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
-    """Say why no plan will ever place a wanted unit as things are; empty when one might."""
+    """Return why no plan can place a unit in the current state, or "" if a plan might."""
     row = state.rows.get(unit)
     if row is None or row.spec is None:
         return state.absence(unit)
@@ -251,7 +253,7 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
 
 
 def _abandoned(row: Row) -> str:
-    """Say why nobody but an administrator starts a unit again that is down."""
+    """Return a clause that explains why a unit is not restarted automatically, or ""."""
     if row.failure is not None and row.failure.ends_with_pause:
         return "; the cluster is paused, so it stays down until you start it or run: synodctl resume"
     if row.spec is None:

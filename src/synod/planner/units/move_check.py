@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units that run, and could not start again: what they need has ended by itself since (Requires=).
+"""Finds running units that could not start again, because a required provider has ended since their start.
 
-A move is a stop and a start, and starts no provider. So one that nothing forces is not made while it would
-leave such a unit down: the one that moves, or one that goes down with it.
+A move consists of a stop and a start, and starts no provider. The planner therefore makes no optional move
+that would leave such a unit down, whether that unit is moved itself or stops with the moved unit.
 """
 
 from synod.base.ids import UnitName
@@ -12,7 +12,7 @@ from synod.model.state import ClusterState
 
 
 def stranded(state: ClusterState, unit: UnitName) -> tuple[UnitName, UnitName] | None:
-    """Name a unit that a move of this one would leave down, and what it lacks."""
+    """Return a unit that a move of ``unit`` would leave down and its missing provider, or None."""
     found = {unit: None}
     for name in (queue := [unit]):
         row = state.rows.get(name)
@@ -21,7 +21,7 @@ def stranded(state: ClusterState, unit: UnitName) -> tuple[UnitName, UnitName] |
         if (provider := _lacking(state, row.spec)) is not None:
             return name, provider
         if name == unit and row.spec.starts_first:
-            break  # what needs it does not notice
+            break  # with MoveMode=start-first its dependents keep running
         along = {**state.edges.needed_by.get(name, {}), **state.edges.stopped_with.get(name, {})}
         queue += [one for one in along if one not in found]
         found |= dict.fromkeys(along)

@@ -32,22 +32,27 @@ from synod.planner.units.score_tables import ScoreTables, number
 from synod.planner.units.shortages import lacks, shortages
 
 NATIVE: Final = Tunables(fences=False, floor=1 - INFINITY, repairs=3, tries=2000)
-"""Fencing is the engine's; a node that is merely disliked is better than none; and what finds no room may
-have up to three others moved. The agent waits for that search: 60 ms where 1,000 units share what there is.
-The strategy is that of the cluster's properties.
+"""The core's settings for annotated units. The cluster's properties supply the strategy.
+
+The engine does the fencing. A node with a negative score is better than no node. Up to three units may be
+moved for a unit that fits nowhere. The agent blocks during that search, which takes 60 ms when 1,000 units
+share the capacity.
 """
 
 _NOT_FOR_ALL: Final = Reason(-INFINITY, "not enough capacity for the unit together with its colocated units")
 
 _Voice = tuple[Colocation, Row, tuple[UnitName, ...]]
-"""A follower's say, the follower, and the units that would be wherever it is."""
+"""A follower's colocation, the follower, and the units that are assumed to share its node."""
 
 
 class Placer:
-    """The nodes of a cluster, and what is placed where."""
+    """Chooses nodes for instances, and tracks the resulting placement.
+
+    A follower of a unit is a unit that names it in ColocateWith=.
+    """
 
     def __init__(self, state: ClusterState, placed: Placed) -> None:
-        """Begin with what is placed; from then on ``placed`` is the board's to change."""
+        """Start from an existing placement. The placer modifies ``placed`` from then on."""
         self.placed = placed
         self._state = state
         self._nodes = sorted(name for name, node in state.nodes.items() if node.state is not NodeState.LEFT)
@@ -69,7 +74,7 @@ class Placer:
         return self._draft.load
 
     def place(self, row: Row) -> NodeName | None:
-        """Let the core choose a node for one more instance, and put it there; None when there is none."""
+        """Choose a node for another instance and record it there; return None if no node is eligible."""
         node = NodeName(self._candidate(row, self.placed).assign("", stops=True))
         self._draft.dissolve()
         if node:
@@ -77,13 +82,13 @@ class Placer:
         return node or None
 
     def put(self, row: Row, node: NodeName) -> None:
-        """Note an instance that is on a node already."""
+        """Record an instance that is already on a node."""
         self.placed[row.unit] = (*self.placed.get(row.unit, ()), node)
         self._draft.load[node] = self._draft.load.get(node, 0) + 1
         self._claim(row, node)
 
     def replace(self, row: Row, home: NodeName) -> NodeName | None:
-        """Say where an instance that is on a node would go if it were placed now; it stays there."""
+        """Return the node that the instance on ``home`` would get if it were placed now; do not move it."""
         self._remove(row, home)
         node = self.place(row)
         if node is not None:
@@ -96,13 +101,13 @@ class Placer:
         self._claim(row, node, -1)
 
     def _claim(self, row: Row, node: NodeName, sign: int = 1) -> None:
-        """Have the core count the room of an instance, whether or not there is any, or not any more."""
+        """Reserve an instance's capacity on a node, even if it does not fit; ``sign`` -1 releases it."""
         if node in self._draft.nodes and row.spec is not None:
             take_room(self._draft, {use.attribute: use.amount for use in row.spec.uses}, node, sign)
             self._draft.crowds.note(row.unit, node, sign)
 
     def open_nodes(self, row: Row, placed: Placed) -> list[NodeName]:
-        """List the nodes that would do for one more instance, were units where ``placed`` says."""
+        """List the eligible nodes for another instance, assuming the placement ``placed``."""
         item = self._candidate(row, placed)
         item.negotiate()
         self._draft.dissolve()
@@ -113,9 +118,10 @@ class Placer:
         return NodeName(Primitive(self._draft, Resource(id="", table=numbers), None).choose("")) or None
 
     def find_to_clear(self, row: Row) -> tuple[NodeName | None, tuple[Reason, ...]]:
-        """Find the node where the fewest units make room for a more important one, and which those are.
+        """Find the node from which the fewest units of lower priority have to move for this unit.
 
-        None of them goes back there before it has come.
+        Return the node and the obstacles that name these units, or (None, ()). The node is reserved for the
+        unit, so that none of them is placed there again in this plan.
         """
         table = {name: score for name, score in self.weigh(row).items() if score.can_be_cleared}
         fewest = min((len(score.obstacles) for score in table.values()), default=0)
@@ -129,11 +135,11 @@ class Placer:
         return node, table[node].obstacles
 
     def lacks(self, row: Row, node: NodeName) -> list[Use | Spread]:
-        """List what a node does not have for one more instance."""
+        """List the Uses= and Spread= terms that another instance would violate on a node."""
         return lacks(self._draft, row, node)
 
     def refusals(self, row: Row) -> dict[NodeName, str]:
-        """Say for each node why it may not run one more instance; empty where it may, or room is made."""
+        """Return for each node why it may not run another instance; "" if it may, or if room can be made."""
         found = {
             name: next((one.text for one in self._score(row, name).obstacles if one.yielding is None), "")
             for name in self._nodes
@@ -144,14 +150,14 @@ class Placer:
         return found
 
     def rearrange(self, row: Row) -> dict[UnitName, NodeName]:
-        """Let the core search for who has to move so that one more instance has a place.
+        """Search for moves of other units that make room for another instance.
 
-        Returns their new nodes, and first that of the unit itself; nothing if that is no use. The room is
-        theirs from then on.
+        Return the new nodes, beginning with the node of the unit itself, or an empty dict if the search
+        fails. The capacity on the new nodes is reserved from then on.
         """
         for use in row.spec.uses if row.spec is not None else ():
             if sum(max(room.get(use.attribute, 0), 0) for room in self._draft.room.values()) < use.amount:
-                return {}  # nobody has to look for what is not there
+                return {}  # even all nodes together have too little
         pieces = blocks(self._state, self._score_tables, row, self.sized, self.placed)
         before = [piece.node for piece in pieces]
         if not Search(self._draft, pieces).make_room(pieces[0]):
@@ -162,11 +168,11 @@ class Placer:
                 moved = self._state.rows[UnitName(piece.ids[0])]
                 moves[moved.unit] = NodeName(piece.node)
                 if moved.grant_on(NodeName(node)) is not None:
-                    self._claim(moved, NodeName(node))  # as long as it runs there
+                    self._claim(moved, NodeName(node))  # it uses the old node until it has stopped
         return moves
 
     def move(self, unit: UnitName, old: NodeName | None, new: NodeName | None) -> None:
-        """Note that an instance goes elsewhere; the core knows already what that means for the room."""
+        """Record that an instance changes its node. The core has already accounted for the capacity."""
         places = [node for node in self.placed.get(unit, ()) if node != old]
         self.placed[unit] = (*places, *([new] if new is not None else []))
         for node, sign in (old, -1), (new, 1):
@@ -174,9 +180,10 @@ class Placer:
                 self._draft.load[node] += sign
 
     def weigh(self, row: Row) -> Table:
-        """Say in words what speaks for and against each node, followers included.
+        """Return each node's score with its reasons, including the preferences of followers.
 
-        Where no node is open, followers are heard on those that units of lower priority would leave.
+        If no node is eligible, followers are evaluated on the nodes that units of lower priority would
+        leave.
         """
         table = {name: self._score(row, name) for name in self._nodes}
         is_open = any(score.is_open for score in table.values())
@@ -206,7 +213,7 @@ class Placer:
         return Score((*found.reasons, *more))
 
     def _numbers(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Numbers:
-        """Return the points that a unit gives each node, none to those without room."""
+        """Return a unit's score for each node, with -INFINITY for the nodes that lack capacity."""
         found = self._score_tables.ask(row, placed, along)
         if row.spec is None or not row.spec.needs_room:
             return found
@@ -220,14 +227,14 @@ class Placer:
         return Score((*score.reasons, *more))
 
     def _candidate(self, row: Row, placed: Placed) -> Primitive:
-        """Return one more instance, with its followers if there is something to decide."""
+        """Return the core's item for another instance, with its followers if several nodes are eligible."""
         item = self._item(row, self._numbers(row, placed))
         if self._draft.has_choice(item.table) and not self._draft.tables.has_one(item.table):
             self._add_followers(item, row, placed)
         return item
 
     def _add_followers(self, item: Primitive, row: Row, placed: Placed) -> list[_Voice]:
-        """Enter the followers of a unit, and theirs in turn; each has one say."""
+        """Colocate the unit's direct and indirect followers with ``item``, each follower only once."""
         found: list[_Voice] = []
         heads = {row.unit: item}
         for leader in (queue := [row.unit]):
@@ -248,7 +255,7 @@ class Placer:
         return found
 
     def _goes_along(self, unit: UnitName, leader: UnitName, placed: Placed) -> bool:
-        """Whether a unit would be where another one goes; what runs everywhere goes nowhere."""
+        """Whether a unit would be placed on the node of ``leader``. A per-node unit never moves."""
         row = self._state.rows.get(unit)
         if row is not None and row.is_per_node:
             return False
@@ -263,7 +270,7 @@ class Placer:
 
 
 def followers(state: ClusterState, unit: UnitName) -> list[Row]:
-    """List the wanted units that are placed where a unit is, by priority and name."""
+    """List the exclusive units that should run and have ColocateWith= on a unit, by priority and name."""
     rows = [state.rows[name] for name in state.edges.followed_by.get(unit, ()) if name in state.rows]
     heard = [row for row in rows if row.is_due or (row.is_wanted and row.is_frozen and row.grants)]
     wanted = [row for row in heard if row.spec is not None and row.spec.is_exclusive]
@@ -271,7 +278,7 @@ def followers(state: ClusterState, unit: UnitName) -> list[Row]:
 
 
 def in_turn(rows: Iterable[Row]) -> list[Row]:
-    """Sort by importance; of equals those go first that others would like to be with, or apart from."""
+    """Sort by importance(). At equal priority, the target of an affinity precedes the unit that has it."""
     known = {row.unit: row for row in sorted(rows, key=importance)}
     found, seen = dict[UnitName, Row](), dict[UnitName, None]()
     stack = list(reversed(known))
@@ -292,5 +299,5 @@ def _judged(row: Row) -> list[UnitName]:
 
 
 def importance(row: Row) -> tuple[int, UnitName]:
-    """Sort by Priority=, then by name."""
+    """Return a key that sorts by descending Priority=, then by name."""
     return (-row.spec.priority if row.spec is not None else 0, row.unit)

@@ -1,24 +1,29 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Plan: which grants to make and which to take back, from the replicated state alone.
+"""Computes which grants to make and which to revoke, from the replicated state alone.
 
-Law 1: a unit that runs stays where it is, however good another node is. A grant is taken back for a drain,
-       for a move, for the want of a ticket that was revoked, to make room for a unit of higher priority
-       that has no other node, and for partners in ColocateWith=: a unit goes along with the one it
-       follows, or to another of its instances when the one beside it has ended; and that one goes when it
-       keeps a follower on a node where the follower has failed too often. With Manage=no only a move
-       counts; without a ticket that it may miss a unit stays as well.
-       With MoveMode=start-first a drain, a move and a return take it back when another one is up.
-       With Failback=yes an instance also goes where Prefer= is higher, once when a node has come back,
-       unless something would stay down for it (planner.units.move_check).
-Law 2: units are placed by Priority=, then by name, those that others follow before them, and among
-       equals those that others would like to be with or apart from; before each one come those for which
-       it would have to make room. So the same state gives the same plan on any leader, in whatever order it
-       came about, and what was placed is not sent away by the next plan.
+A running unit stays on its node, even if another node has a better score. The planner revokes a grant only:
 
-A node can also plan in advance: a plan follows from the state alone, so the grants that the leader would
-make after a start go into the log with that start, which saves the second of two commits. They count only if
-the start request is applied to exactly the state that they were planned for. Otherwise the leader plans, as
-after any other entry.
+- for a drain or a move;
+- because a ticket that the unit needs was revoked;
+- to make room for a unit that has no other node;
+- for ColocateWith=. A follower moves with the unit that it names, or to another instance of that unit when
+  the instance on its node has ended. The named unit moves if it would keep a follower on a node where the
+  follower has failed too often;
+- with Failback=yes, to a node with a higher Prefer= score, once after a node has returned, unless a unit
+  would stay down as a result (see move_check.py).
+
+With Manage=no, only a move revokes a grant. A unit that is frozen for lack of a ticket also stays. With
+MoveMode=start-first, a drain, a move or a failback revokes the grant only after the new instance is up.
+
+Units are placed by Priority=, then by name, with three exceptions. A unit precedes its followers. At equal
+priority, the target of an affinity precedes the unit that has the affinity. A unit comes after all units for
+which it would have to make room. So the same state gives the same plan on any leader, however that state was
+reached, and the next plan does not undo a placement.
+
+Since a plan depends only on the state, any node can plan in advance. A start request carries the grants that
+the leader would make for it, which saves the second of two commits. These grants are valid only if the
+request is applied to exactly the state for which they were planned. Otherwise the leader plans, as after any
+other entry.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -43,22 +48,22 @@ from synod.planner.units.score import Table
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
-    """Where one instance goes, and why; nowhere, when every node is ruled out."""
+    """The decision to place an instance. ``node`` is None if every node is ruled out."""
 
     unit: UnitName
     instance: int
     node: NodeName | None
     table: Table = field(default_factory=dict)
-    """What spoke for and against each node, if that was asked for."""
+    """Each node's score with its reasons; filled in only with ``in_words``."""
     load: Mapping[str, int] = field(default_factory=dict)
-    """Exclusive units on each node, before this one."""
+    """The number of exclusive units on each node before this placement; only with ``in_words``."""
     relieves: int | None = None
-    """The instance that leaves its node when this one is up."""
+    """The instance that leaves its node when this instance is up (MoveMode=start-first)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Withdrawal:
-    """What is taken back, and why."""
+    """The decision to revoke a grant, with its reason."""
 
     unit: UnitName
     grant: Grant
@@ -67,7 +72,7 @@ class Withdrawal:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InPlace:
-    """What ran before it was annotated is granted where it runs."""
+    """The decision to grant a pre-existing instance on the node where it runs."""
 
     unit: UnitName
     instance: int
@@ -78,12 +83,12 @@ Decision = Placement | Withdrawal | InPlace
 
 
 def plan(state: ClusterState, units: Iterable[UnitName]) -> Plan | None:
-    """Decide for the units named; None when nothing is to change."""
+    """Return the plan for these units, or None if nothing has to change."""
     return as_command(state, decide(state, units))
 
 
 def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | None:
-    """Write decisions as an entry of the log; None when they change nothing."""
+    """Return decisions as a log entry, or None if they change nothing."""
     grants = tuple(
         NewGrant(
             unit=one.unit, instance=one.instance, node=one.node, in_place=isinstance(one, InPlace),
@@ -101,10 +106,11 @@ def as_command(state: ClusterState, decisions: Sequence[Decision]) -> Plan | Non
 
 
 def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
-    """Add the units that wait for a place and whose placement hangs on the given ones.
+    """Return the given units, and the waiting units whose placement may depend on them.
 
-    Those that wait for room hang on all that take some, or could move now that others are gone. So do those
-    that would go back to a node (Failback=yes) where others are in the way.
+    Units that wait for capacity depend on every unit that uses capacity, and on units that could move now
+    that a separated unit is gone. Units that may fail back (Failback=yes) are always included, because any
+    unit may have been in their way.
     """
     found, rows, edges = dict.fromkeys(units), state.rows, state.edges
     near = dict(found)
@@ -126,9 +132,9 @@ def concerned(state: ClusterState, units: Iterable[UnitName]) -> list[UnitName]:
 
 
 def decide(state: ClusterState, units: Iterable[UnitName], *, in_words: bool = False) -> list[Decision]:
-    """Return the decisions behind a plan, in the order in which they were taken.
+    """Return the decisions behind a plan, in the order in which they were made.
 
-    With ``in_words`` each placement says what spoke for and against each node, which takes longer.
+    With ``in_words`` each placement includes the scores and reasons of all nodes, which takes longer.
     """
     draft = _Draft(state, in_words=in_words)
     rows = [state.rows[unit] for unit in units if unit in state.rows]
@@ -144,7 +150,7 @@ def _free(row: Row) -> Iterator[int]:
 
 
 class _Draft:
-    """One plan in the making: what is placed, counting what was just decided."""
+    """A plan in progress: the decisions so far, and the placement that results from them."""
 
     def __init__(self, state: ClusterState, *, in_words: bool) -> None:
         self._state = state
@@ -152,16 +158,16 @@ class _Draft:
         self.decisions: list[Decision] = []
         self._seen: dict[UnitName, None] = {}
         self._open: dict[UnitName, None] = {}
-        """Those that are being considered: one after the other, for the sake of the first."""
+        """The units whose consider() call is in progress; these calls nest."""
         self._later: dict[UnitName, None] = {}
-        """Those that wait until a more important one has found its place."""
+        """The units that are deferred until a unit of higher priority has been placed."""
         self._leaving: dict[tuple[UnitName, int], None] = {}
         self._set_up: Placer | None = None
         self._rows_waiting: list[Row] | None = None
 
     @property
     def _placer(self) -> Placer:
-        """Set up at its first use: that takes a look at every unit, and most plans place nothing."""
+        """The placer, created on first use: its setup reads every unit, and most plans place nothing."""
         if self._set_up is None:
             rows = [row for row in self._state.rows.values() if row.grants]
             placed = {row.unit: tuple(grant.node for grant in row.grants.values()) for row in rows}
@@ -204,14 +210,14 @@ class _Draft:
         del self._open[unit]
 
     def look_back(self) -> None:
-        """Consider those that had to wait for more important ones."""
+        """Consider the units that were deferred for units of higher priority."""
         while self._later:
             later, self._later = self._later, {}
             for unit in later:
                 self.consider(unit)
 
     def _look_at_grants(self, row: Row) -> None:
-        """Send away what may not stay where it is, and go on with what is being relieved."""
+        """Evict the instances that may not stay, and complete start-first moves whose target is up."""
         for grant in row.grants.values():
             successor = row.relief(grant) if not any(row.lacks.values()) else None
             if successor is None and (reason := self._unfit(row, grant)):
@@ -224,7 +230,7 @@ class _Draft:
                 self._take_back(row, grant, f"it is up on {successor.node}")
 
     def _unfit(self, row: Row, grant: Grant) -> str:
-        """Say why an instance may not stay where it is, whatever others there are; empty when it may."""
+        """Return why an instance may not stay on its node, regardless of other units; "" if it may."""
         node = self._state.nodes.get(grant.node)
         if any(row.lacks.values()):
             return f"it needs {lack(row, self._state.tickets)}"
@@ -233,9 +239,9 @@ class _Draft:
         return f"moved to {row.pin}" if row.is_due and row.pin not in (None, grant.node) else ""
 
     def _fail_back(self, row: Row, spec: UnitSpec) -> None:
-        """Let an instance go to a node that it prefers, if it would be placed there now."""
+        """Move an instance to a node with a higher Prefer= score, if it would be placed there now."""
         if not row.may_fail_back or not row.is_due or len(row.grants) != (spec.instances or 0):
-            return  # of several, one goes after the other
+            return  # several instances fail back one at a time
         for grant in row.grants.values():
             node = self._placer.replace(row, grant.node)
             preferences = [
@@ -246,7 +252,7 @@ class _Draft:
                 return
 
     def _send_away(self, row: Row, grant: Grant, reason: str) -> None:
-        """Have an instance leave its node; with MoveMode=start-first not before another one is up."""
+        """Move an instance off its node; with MoveMode=start-first, place its replacement first."""
         spec, is_up = row.spec, row.observed.get(grant.node) in UP_STATES
         is_lasting = not grant.is_revoked and grant.relieves is None and row.is_due
         if spec is None or not spec.starts_first or not is_lasting or not is_up or self._stays(row, grant):
@@ -257,23 +263,23 @@ class _Draft:
         table = self._placer.weigh(row) if self._in_words else {}
         node = self._placer.place(row)
         if node is None:
-            return  # it stays as long as it has no other place
+            return  # the instance stays until another node is eligible
         number = next(number for number in count(spec.instances or 0) if number not in taken)
         self.decisions.append(Placement(
             unit=row.unit, instance=number, node=node, table=table, relieves=grant.instance
         ))  # fmt: skip
 
     def _stays(self, row: Row, grant: Grant) -> bool:
-        """Whether an instance is not to be sent away for anything but a move."""
+        """Whether a grant must not be revoked: the unit is frozen, or is left alone and was not moved."""
         return row.is_frozen or (row.is_left_alone and row.pin in (None, grant.node))
 
     def _claimants(self, spec: UnitSpec) -> list[UnitName]:
-        """List the units without a place yet that could send a unit away again for its room."""
+        """List the units that wait for capacity and could displace this unit."""
         rows = self._waiting if spec.needs_room else []
         return [row.unit for row in rows if row.spec is not None and makes_room(self._state, spec, row.spec)]
 
     def _stronger(self, spec: UnitSpec) -> list[UnitName]:
-        """List the units for which one would have to make room, the most important first."""
+        """List the units for which this unit would have to make room, the most important first."""
         separated_units = (*spec.separate_from, *self._state.edges.separated_from.get(spec.unit, ()))
         names = (*separated_units, *self._claimants(spec))
         if not names:
@@ -290,7 +296,7 @@ class _Draft:
             self.decisions.append(Withdrawal(unit=row.unit, grant=grant, reason=reason))
 
     def _grant_in_place(self, row: Row) -> int:
-        """Grant what was found running; return how many copies that are."""
+        """Grant the pre-existing instances of a unit, and return their number."""
         claims = adoption.claims(row, self._state.nodes, self._state.specs)
         for node, instance in zip(claims, _free(row), strict=False):
             self.decisions.append(InPlace(unit=row.unit, instance=instance, node=node))
@@ -298,7 +304,7 @@ class _Draft:
         return len(claims)
 
     def _place(self, row: Row, claimed: int) -> None:
-        """Place what may run and does not: copies that were found count as running."""
+        """Place the missing instances of a unit. Pre-existing instances count as running."""
         if row.found and adoption.conflict(row, self._state.nodes, self._state.specs):
             return  # during a conflict a node releases any new grant, and the next plan would grant it again
         most = adoption.limit(row, self._state.nodes, self._state.specs) or 0
@@ -319,7 +325,7 @@ class _Draft:
                 return
 
     def _make_room(self, row: Row) -> bool:
-        """Send those away that have a lower priority, where that is all that is missing."""
+        """Evict units of lower priority from a node on which they are the only obstacle; True if any."""
         node, obstacles = self._placer.find_to_clear(row)
         for obstacle in obstacles:
             other = self._state.rows[obstacle.yielding] if obstacle.yielding is not None else None
@@ -329,7 +335,7 @@ class _Draft:
         return bool(obstacles)
 
     def _rearrange(self, row: Row) -> NodeName | None:
-        """Have others go to where they fit as well, if that makes room; return the node once it is free."""
+        """Move other units to make room for this unit; return its node if that is already free."""
         moves = self._placer.rearrange(row) if row.spec is not None and row.spec.needs_room else {}
         if not moves:
             return None
@@ -343,7 +349,7 @@ class _Draft:
         return moves[row.unit] if moves[row.unit] not in busy else None
 
     def _change(self, unit: UnitName, node: NodeName | None) -> None:
-        """Change the last decision about a unit."""
+        """Change the node of a unit's last placement."""
         for number, one in reversed(list(enumerate(self.decisions))):
             if isinstance(one, Placement) and one.unit == unit:
                 self.decisions[number] = replace(one, node=node)
@@ -351,9 +357,12 @@ class _Draft:
                 return
 
     def _take_along(self, row: Row) -> None:
-        """Let those follow that run where the unit is not any more, if they may run where it is."""
+        """Revoke the grants of followers on nodes that the unit has left, if they can run elsewhere.
+
+        A follower that cannot run without the unit may lose its grant even if it has no other node.
+        """
         if row.desired is Desired.STOPPED:
-            return  # with what needs it, which comes back where it was
+            return  # its dependents stop too, and later return to their nodes
         for follower in followers(self._state, row.unit):
             for grant in follower.grants.values():
                 if not has_left(self._state, row, grant.node, self._placed):
@@ -367,21 +376,21 @@ class _Draft:
                     self._take_back(follower, grant, f"ColocateWith={row.unit}, which has ended there")
 
     def _is_useless(self, follower: Row, row: Row) -> bool:
-        """Whether a unit cannot run without the instance that it had beside it, while there are others.
+        """Whether a follower requires a unit that has lost its local instance but runs on other nodes.
 
-        Without a place it may have others make room where those are.
+        Once the follower has no grant, it can make other units leave those nodes.
         """
         if row.spec is None or row.spec.instances == 1 or not self._placed.get(row.unit):
             return False
         return follower.spec is not None and row.unit in follower.spec.needed
 
     def _call_away(self, row: Row) -> None:
-        """Move what a unit follows away from a node where the unit has failed too often."""
+        """Move the unit that this follower is colocated with off a node where the follower keeps failing."""
         for home in sorted(node for node in row.fail_counts if row.is_given_up_on(node)):
             group = self._group(row.unit, home)
             heads = [name for name in group if not any(p in group for p in self._partners(name))]
             if len(heads) != 1 or heads[0] == row.unit:
-                continue  # two heads would have to agree on a node
+                continue  # two such units would have to agree on a node
             head = self._state.rows[heads[0]]
             grant, supposed = head.grant_on(home), dict(self._placed)
             for name in group:
@@ -392,7 +401,7 @@ class _Draft:
                 self._take_back(head, grant, f"the colocated unit {row.unit} failed there too often")
 
     def _group(self, unit: UnitName, node: NodeName) -> dict[UnitName, None]:
-        """Return a unit, what it takes along from a node, what those take along, and so on."""
+        """Return a unit and the units on a node that it follows, directly or indirectly."""
         found: dict[UnitName, None] = {unit: None}
         queue = [unit]
         for current in queue:
@@ -403,13 +412,13 @@ class _Draft:
         return found
 
     def _partners(self, unit: UnitName) -> tuple[UnitName, ...]:
-        """List what a unit follows and has a say for."""
+        """List the units in a unit's ColocateWith= whose placement it may influence."""
         rows, row = self._state.rows, self._state.rows.get(unit)
         names = row.spec.colocate_with if row is not None and row.spec is not None else ()
         return tuple(name for name in names if row and name in rows and is_heard(row, rows[name]))
 
     def _without(self, unit: UnitName, node: NodeName) -> dict[UnitName, tuple[NodeName, ...]]:
-        """Return where units are, one instance of one unit taken away."""
+        """Return the current placement without a unit's instance on a node."""
         return {**self._placed, unit: tuple(name for name in self._placed.get(unit, ()) if name != node)}
 
 
@@ -434,7 +443,7 @@ def start_with_grants(state: ClusterState, unit: UnitName, node: NodeName) -> Se
 
 
 class _Copies(Mapping[UnitName, Row]):
-    """Rows that may be changed: each is copied when it is first looked at, and a start looks at few."""
+    """A view that copies each row on first access, so that rows can be changed. A start reads few."""
 
     def __init__(self, rows: Mapping[UnitName, Row]) -> None:
         self._rows = rows

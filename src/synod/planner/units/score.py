@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scores in words: what speaks for a node and what against it.
+"""Node scores with their reasons, as users see them.
 
-Refuses to know where points come from, and which node is best: that is the core's business.
+constraints.py produces the reasons, and the core chooses the best node.
 """
 
 from collections.abc import Mapping
@@ -15,46 +15,46 @@ from synod.planner.core.scores import add
 
 @dataclass(frozen=True, slots=True)
 class Reason:
-    """Points of one origin."""
+    """A contribution to a node's score, with its explanation."""
 
     points: int
     text: str
     yielding: UnitName | None = None
-    """A unit of lower priority that stands in the way, and makes room if there is no other node."""
+    """The unit of lower priority that causes this obstacle, and that leaves if there is no other node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Score:
-    """One node, for one more instance of a unit."""
+    """The score of a node for another instance of a unit."""
 
     reasons: tuple[Reason, ...] = ()
 
     @property
     def points(self) -> int:
-        """The sum."""
+        """The sum of all reasons."""
         return reduce(add, (reason.points for reason in self.reasons), 0)
 
     @property
     def obstacles(self) -> tuple[Reason, ...]:
-        """What rules the node out."""
+        """The reasons that rule the node out."""
         return tuple(reason for reason in self.reasons if reason.points == -INFINITY)
 
     @property
     def is_open(self) -> bool:
-        """Whether the node will do as it is."""
+        """Whether the node is eligible without any change."""
         return not self.obstacles
 
     @property
     def can_be_cleared(self) -> bool:
-        """Whether nothing is in the way but units that make room."""
+        """Whether every obstacle is a unit that would make room."""
         return all(reason.yielding is not None for reason in self.obstacles)
 
     @property
     def preferences(self) -> int:
-        """The sum without what rules the node out; no number of dislikes amounts to "never"."""
+        """The sum without the obstacles. It stays above -INFINITY, so preferences never rule a node out."""
         points = (reason.points for reason in self.reasons if reason.points != -INFINITY)
         return max(reduce(add, points, 0), 1 - INFINITY)
 
 
 Table = Mapping[NodeName, Score]
-"""Every node, for one more instance of a unit."""
+"""The score of every node for another instance of a unit."""

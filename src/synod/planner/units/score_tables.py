@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What units say of the nodes, in numbers: the tables that the core adds up.
+"""Builds the numeric score tables that the core adds up, from the rules in constraints.py.
 
-Decides nothing that ``constraints`` does not say in words. Most units say the same of most nodes, and equal
-tables are one object, which the core makes use of. So only that is asked for anew which can be different.
+Most units give most nodes the same score, and the core caches its results for equal tables. So this module
+shares a base table between units, and evaluates only the nodes whose score can differ from it.
 """
 
 from collections import ChainMap
@@ -21,9 +21,9 @@ from synod.planner.units.score import Reason, Score
 
 
 class ScoreTables:
-    """Makes the table of a unit for one more instance.
+    """Builds the score table for another instance of a unit.
 
-    ``along`` lists the units that would be wherever it is, if it is asked as one of their followers.
+    When a unit is evaluated as a follower, ``along`` lists the units that are assumed to share its node.
     """
 
     def __init__(self, state: ClusterState, nodes: list[NodeName], tables: Tables) -> None:
@@ -32,7 +32,7 @@ class ScoreTables:
         self._tables = tables
         self._affinities = Affinities(state, nodes)
         self.kept: dict[NodeName, list[UnitName]] = {}
-        """Nodes that others are leaving, and the units for which they do."""
+        """Node that is being cleared -> the units for which it is cleared."""
 
     def ask(self, row: Row, placed: Placed, along: tuple[UnitName, ...] = ()) -> Table:
         """Return a unit's score for each node."""
@@ -59,7 +59,7 @@ class ScoreTables:
         return Score((*found, *room, *self._affinities.reasons(row, node, placed)))
 
     def separated_units(self, row: Row) -> tuple[UnitName, ...]:
-        """List the units that a unit may not meet, whoever of the two says so."""
+        """List the units that may not share a node with this unit, whichever has the SeparateFrom=."""
         own = row.spec.separate_from if row.spec is not None else ()
         return (*own, *self._state.edges.separated_from.get(row.unit, ()))
 
@@ -69,7 +69,7 @@ class ScoreTables:
     def _confines(
         self, row: Row, spec: UnitSpec, placed: Placed, along: tuple[UnitName, ...]
     ) -> list[NodeName] | None:
-        """Return the nodes to which partners or a move confine a unit; None when nothing does."""
+        """Return the nodes to which ColocateWith=, a move or a shutdown wait confines a unit, or None."""
         partners = [name for name in spec.colocate_with if name not in along]
         home = row.pin or awaited(self._state, row)
         if home is None and not partners:
@@ -85,7 +85,7 @@ class ScoreTables:
     def _special(
         self, row: Row, spec: UnitSpec, placed: Placed, along: tuple[UnitName, ...]
     ) -> Iterable[NodeName]:
-        """List the nodes of which there can be more to say than what follows from the annotation."""
+        """List the nodes whose score may differ from the base table of the annotation."""
         is_same = self._state.specs.is_same
         same = [text for text in dict.fromkeys(row.reports.values()) if is_same(text, spec)]
         separated_units = self.separated_units(row)
@@ -101,7 +101,7 @@ class ScoreTables:
 
 
 def _suppose(row: Row, node: NodeName, placed: Placed, along: tuple[UnitName, ...]) -> Placed:
-    """Say where units would be if one went to a node with those that it follows."""
+    """Return the placement in which the units ``along`` are on a node, and this unit is not placed."""
     return ChainMap({row.unit: (), **dict.fromkeys(along, (node,))}, placed) if along else placed
 
 

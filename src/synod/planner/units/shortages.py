@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node has too little of, or too many: in words, and with those who would make room.
+"""Explains which Uses= or Spread= term a node cannot satisfy, and which units would have to make room.
 
-The accounts are the core's.
+The core tracks the free capacities and the spread counts.
 """
 
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ from synod.planner.units.score import Reason
 
 
 def lacks(draft: Draft, row: Row, node: NodeName) -> list[Use | Spread]:
-    """List what one more instance of a unit asks for and a node does not have."""
+    """List the Uses= and Spread= terms that another instance would violate on a node."""
     if row.spec is None or not row.spec.needs_room:
         return []
     room, is_full = draft.room[node], draft.crowds.is_full(row.unit, node)
@@ -31,7 +31,7 @@ def lacks(draft: Draft, row: Row, node: NodeName) -> list[Use | Spread]:
 def shortages(
     state: ClusterState, draft: Draft, row: Row, node: NodeName, rows: list[Row], placed: Placed
 ) -> Iterator[Reason]:
-    """Yield why one more instance has no room, or the units of lower priority that would make some."""
+    """Yield why another instance does not fit, naming the units of lower priority that would make room."""
     found = lacks(draft, row, node)
     if row.spec is None or not found:
         return
@@ -52,7 +52,7 @@ def shortages(
 
 
 def _leavers(missing: dict[str, int], specs: list[UnitSpec]) -> list[UnitName]:
-    """Choose the fewest units that have what is missing, the largest first; none if all have too little."""
+    """Choose units that free the missing capacity, the largest first; empty if all would not suffice."""
     gone: dict[UnitName, None] = {}
     for attribute, amount in missing.items():
         shares = {spec.unit: _amount(spec, attribute) for spec in specs}

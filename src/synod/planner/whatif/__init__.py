@@ -1,2 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Trials on a copy of the state, for ``synodctl why`` and ``synodctl plan``."""
+"""Runs the planner on a copy of the state, for ``synodctl why`` and ``synodctl plan``.
+
+counterfactual.py finds the changes that would let a unit run on a node, and rollout.py predicts the effect
+of new annotations. Start reading at dry_run.py, which both use.
+"""

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What stands in the way of a unit, each thing with all that would do away with it.
+"""Finds the obstacles that keep a unit from running, each with the changes that would remove it.
 
-The rules are those of ``constraints``, which says them in words; a test holds the two together. Of what a
-unit follows (ColocateWith=) only that counts which keeps it from being there as well.
+The rules repeat those of units/constraints.py, and a test checks that the two agree. For a unit named in
+ColocateWith=, only the obstacles that keep it off the same node are considered.
 """
 
 from collections.abc import Iterator
@@ -25,11 +25,11 @@ from synod.planner.whatif import suggestions
 from synod.planner.whatif.suggestions import Effort, Suggestion
 
 Ways = tuple[Suggestion, ...]
-"""What would do away with one obstacle, each by itself; empty when nothing does."""
+"""The alternative changes that would each remove an obstacle; empty if no change would."""
 
 
 def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
-    """Yield what keeps a unit from running, on whatever node."""
+    """Yield the obstacles that keep a unit from running on any node."""
     row = state.rows.get(unit)
     if row is None or adoption.conflict(row, state.nodes, state.specs):
         yield ()
@@ -53,7 +53,7 @@ def everywhere(state: ClusterState, unit: UnitName) -> Iterator[Ways]:
 
 
 def is_asked_for(state: ClusterState, row: Row) -> bool:
-    """Whether a unit is to run, and not down with another one."""
+    """Whether a unit should run, and is not stopped because of another unit."""
     if row.spec is None or stopping_cause(state.rows, row.unit) is not None:
         return False
     return row.is_wanted or (not row.spec.is_exclusive and row.desired is None)
@@ -62,7 +62,7 @@ def is_asked_for(state: ClusterState, row: Row) -> bool:
 def on_node(
     state: ClusterState, unit: UnitName, name: NodeName, path: tuple[UnitName, ...] = ()
 ) -> Iterator[Ways]:
-    """Yield what keeps a unit off one node, were it placed anew; ``path`` lists what follows the unit."""
+    """Yield the obstacles to a new placement of a unit on a node; ``path`` lists its followers."""
     row, node = state.rows[unit], state.nodes[name]
     spec = row.spec
     yield from by_itself(state, unit, name)
@@ -73,9 +73,9 @@ def on_node(
     home = awaited(state, row)
     if home not in (None, name):
         yield (suggestions.ask_for(row), *_moves(row, name, f"{unit} waits for {home}, which was shut down"))
-    is_next = node.state in (NodeState.LEAVING, NodeState.FENCED)  # its next incarnation is another try
+    is_next = node.state in (NodeState.LEAVING, NodeState.FENCED)  # a new incarnation gets another try
     if row.is_given_up_on(name) and not is_next:
-        # A start that is asked for forgets failures; of what runs somewhere it changes nothing.
+        # A start request resets the fail counts, but changes nothing for a unit that is running.
         again = (suggestions.ask_for(row),) if not row.grants or not is_asked_for(state, row) else ()
         yield (*again, *_moves(row, name, f"{unit} failed too often on {name}"))
     yield from _partners(state, row, name, (*path, unit))
@@ -83,14 +83,14 @@ def on_node(
 
 
 def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[Ways]:
-    """Yield what keeps a unit off one node wherever others are, and whatever has happened to it."""
+    """Yield the obstacles on a node that depend neither on other units nor on the unit's history."""
     row, node = state.rows[unit], state.nodes[name]
     spec = row.spec
     if spec is None:
         return
     yield from _machine(node, row, spec)
     if row.grant_on(name) is not None:
-        return  # it runs there, or would go on as soon as the node is back
+        return  # the unit runs there, or continues when the node is back
     yield from _annotation(spec, node)
     if not state.specs.is_same(row.reports.get(name, ""), spec):
         what = "has a different annotation of" if name in row.reports else "has no annotation of"
@@ -98,7 +98,7 @@ def by_itself(state: ClusterState, unit: UnitName, name: NodeName) -> Iterator[W
 
 
 def placed_elsewhere(state: ClusterState, unit: UnitName, node: NodeName) -> Iterator[Ways]:
-    """Yield what keeps a unit from coming by itself: all its instances run elsewhere, and stay there."""
+    """Yield an obstacle if all instances of a unit run on other nodes, since they would stay there."""
     row = state.rows[unit]
     online = [name for name, node in state.nodes.items() if node.state is NodeState.ONLINE]
     homes = [name for name in online if row.grant_on(name) is not None]
@@ -117,7 +117,7 @@ def placed_elsewhere(state: ClusterState, unit: UnitName, node: NodeName) -> Ite
 
 
 def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
-    """Yield what keeps units off a node, whatever they are."""
+    """Yield the obstacles that follow from a node's state and role."""
     if node.state is not NodeState.ONLINE:
         yield (suggestions.bring_back(node),)
     stays = row.is_left_alone and row.grant_on(node.name) is not None
@@ -128,7 +128,7 @@ def _machine(node: NodeRow, row: Row, spec: UnitSpec) -> Iterator[Ways]:
 
 
 def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
-    """Yield the keys that rule a node out for good."""
+    """Yield the obstacles that follow from the keys of the annotation."""
     unit, name = spec.unit, node.name
     if spec.nodes and name not in spec.nodes:
         yield (
@@ -150,7 +150,7 @@ def _annotation(spec: UnitSpec, node: NodeRow) -> Iterator[Ways]:
 
 
 def _partners(state: ClusterState, row: Row, node: NodeName, path: tuple[UnitName, ...]) -> Iterator[Ways]:
-    """Yield the units that have to be on a node and are not, and those that must not and are."""
+    """Yield the obstacles from ColocateWith= and SeparateFrom=."""
     spec = row.spec
     if spec is None:
         return
@@ -174,7 +174,7 @@ def _partners(state: ClusterState, row: Row, node: NodeName, path: tuple[UnitNam
 
 
 def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iterator[Ways]:
-    """Yield what a node lacks: the key could go, or a unit that has enough of it."""
+    """Yield the violated Uses= and Spread= terms. Removing the term, or a competing unit, may help."""
     if not spec.needs_room:
         return
     others = [other for other in state.rows.values() if other is not row and other.spec is not None]
@@ -190,18 +190,18 @@ def _room(state: ClusterState, row: Row, spec: UnitSpec, node: NodeName) -> Iter
 
 
 def _ways_to(state: ClusterState, unit: UnitName, node: NodeName, path: tuple[UnitName, ...]) -> Ways:
-    """Return what brings a unit nearer to a node that another one has to share with it."""
+    """Return the changes for the first obstacle that keeps a colocation target off a node."""
     obstacles = list(everywhere(state, unit))
     if unit in state.rows:
         obstacles += [*on_node(state, unit, node, path), *placed_elsewhere(state, unit, node)]
         row = state.rows[unit]
         if not obstacles and row.is_per_node:
-            return (suggestions.ask_for(row),)  # it is down on that node alone
+            return (suggestions.ask_for(row),)  # the unit is down only on that node
     return obstacles[0] if obstacles and all(obstacles) else ()
 
 
 def _away(state: ClusterState, row: Row, node: NodeName) -> Suggestion:
-    """Return what takes a unit off a node: a move if there is another place, else its end."""
+    """Return the change that takes a unit off a node: a move if possible, otherwise a stop."""
     priority = row.spec.priority if row.spec is not None else 0
     text = f"{row.unit} (Priority={priority}) is on {node}"
     placer = Placer(state, current_placement(state, row.unit))
@@ -212,19 +212,19 @@ def _away(state: ClusterState, row: Row, node: NodeName) -> Suggestion:
 
 
 def current_placement(state: ClusterState, unit: UnitName) -> dict[UnitName, tuple[NodeName, ...]]:
-    """Say where all units are placed, one of them nowhere."""
+    """Return the placement of all units, with ``unit`` treated as unplaced."""
     found = {name: tuple(grant.node for grant in row.grants.values()) for name, row in state.rows.items()}
     return found | {unit: ()}
 
 
 def _moves(row: Row, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Ways:
-    """Return the move of a unit to a node; of several instances none can be moved."""
+    """Return the suggestion to move a unit to a node; empty unless it has a single instance."""
     is_single = row.spec is not None and row.spec.instances == 1
     return (suggestions.move(row.unit, node, text, effort),) if is_single else ()
 
 
 def _without(unit: UnitName, key: str, field: str, item: object) -> Suggestion:
-    """Return the loss of one word of an annotation."""
+    """Return the suggestion to remove a single term from an annotation."""
 
     def edit(spec: UnitSpec) -> UnitSpec:
         changes: dict[str, Any] = {field: tuple(one for one in getattr(spec, field) if one != item)}

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What would have to be otherwise for a unit to run where it does not: the least, and of that the cheapest.
+"""Finds the fewest changes, and among those the least effort, that would let a unit run on a node.
 
-Law: what it says was tried. With these changes made on a copy of the state, the leader's own planner does
-     place the unit; with fewer or cheaper ones, of all that lift something that is in the way, it does not.
+Every answer has been tried. With the suggested changes applied to a copy of the state, the leader's planner
+places the unit. With any smaller or cheaper set of the changes that remove an obstacle, it does not.
 
-Of each obstacle something has to go, so sets that hit all of them are tried first, the most promising of
-them before the others (R. Reiter, A theory of diagnosis from first principles, 1987). That soon leads to an
-answer, but not always to the least: a node that is let in takes units from others, which no obstacle tells.
-So all that would be less is tried as well. What costs time are these trials; their number is limited, and
-the answer says when it was not enough.
+Every obstacle has to be removed, so the search first tries hitting sets of the obstacles, the most promising
+first (R. Reiter, A theory of diagnosis from first principles, 1987). That finds an answer quickly, but not
+always a minimal answer: a node that becomes eligible may take units from other nodes, which no obstacle
+predicts. So the search then also tries all smaller or cheaper sets. These trials dominate the run time.
+Their number is limited, and the answer reports if the limit was reached.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -36,14 +36,15 @@ from synod.planner.whatif.dry_run import DryRun, say, settle
 from synod.planner.whatif.suggestions import Suggestion
 
 GUESSES_MAX: Final = 30
-"""Plans of the whole cluster that the first answer may cost, however large it is. Most take two or three."""
+"""The most trials for finding a first answer, in a cluster of any size. Most searches need two or three."""
 TRIALS_MAX: Final = 1000
-"""Plans that one question may cost in all: enough for every subset of nine changes."""
+"""The most trials for a whole query, which is enough for every subset of nine changes."""
 ROWS_MAX: Final = 200_000
-"""Units times nodes times plans: fewer plans in a large cluster, where each takes longer."""
+"""The limit on units times nodes times trials. A large cluster gets fewer trials, as each takes longer."""
 SITES_MAX: Final = 8
-"""Nodes that are tried for one unit: those where the least is in the way. Of a hundred drained nodes one is
-as good as another, and each would be tried before any two.
+"""How many nodes are tried for a unit, those with the fewest obstacles first.
+
+Without a limit, each of a hundred equivalent drained nodes would be tried before any set of two changes.
 """
 
 Chosen = tuple[Suggestion, ...]
@@ -51,7 +52,7 @@ Chosen = tuple[Suggestion, ...]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Counterfactual:
-    """Where a unit would run, and what would have to be otherwise; nothing, where it runs or is about to."""
+    """A node on which a unit would run, and the changes needed; none if it runs there or is about to."""
 
     node: NodeName
     suggestions: Chosen
@@ -59,21 +60,21 @@ class Counterfactual:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What was found, if anything."""
+    """The result of a search. ``found`` is None if no set of changes helped."""
 
     found: Counterfactual | None
     is_proved: bool
-    """Whether all that would be less was tried."""
+    """Whether all smaller or cheaper sets of changes were tried."""
 
 
 def counterfactual(dry_run: DryRun, unit: UnitName, node: NodeName | None = None) -> Answer:
-    """Find what would let a unit run on a node, or on any on which it does not."""
+    """Find the changes that would let a unit run on ``node``, or on any node where it does not run."""
     search = _Search(dry_run, unit, [node] if node is not None else [])
     return search.prove(search.guess())
 
 
 class _Search:
-    """One question, and what was tried to answer it."""
+    """The state of a single query. A site is a node on which the unit is asked to run."""
 
     def __init__(self, dry_run: DryRun, unit: UnitName, sites: Sequence[NodeName]) -> None:
         self._dry_run = dry_run
@@ -81,12 +82,13 @@ class _Search:
         self._sites = sites
         self._tried: dict[Chosen, None] = {}
         self._known: dict[Suggestion, int] = {}
-        """All that would lift something in the way, numbered as it was found. It is done in this order: who
-        moves a unit to a node has to let it run there first.
+        """All changes that would remove an obstacle, numbered in the order of discovery.
+
+        They are applied in this order, because a node has to be eligible before a unit can be moved to it.
         """
 
     def guess(self) -> Counterfactual | None:
-        """Follow the obstacles to an answer, which is nearly always the least."""
+        """Remove obstacles in best-first order. The resulting answer is nearly always minimal."""
         queue: list[tuple[int, int, int, Chosen]] = [(0, 0, 0, ())]
         turns = count(1)
         while queue and len(self._tried) < GUESSES_MAX:
@@ -105,7 +107,7 @@ class _Search:
         return None
 
     def prove(self, found: Counterfactual | None) -> Answer:
-        """Try all that would be less than what was found, and take that instead."""
+        """Try all smaller or cheaper sets of changes than ``found``, and return the best that works."""
         state = self._dry_run.state
         trials = min(TRIALS_MAX, ROWS_MAX // max(len(state.rows) * len(state.nodes), 1))
         for chosen in self._sets():
@@ -121,7 +123,7 @@ class _Search:
         return Answer(found=found, is_proved=True)
 
     def _sets(self) -> Iterator[Chosen]:
-        """Yield the sets of changes that may do, by size: each has all that a site needs in any case."""
+        """Yield the candidate sets by size. Each contains all the unavoidable changes for some site."""
         known, needs = list(self._known), dict.fromkeys(self._needs())
         for size in range(len(self._known) + 1):
             for need in needs:
@@ -134,7 +136,7 @@ class _Search:
         state = self._dry_run.state
         row = state.rows.get(self._unit)
         if row is None or adoption.differing(row, state.specs):
-            yield ()  # another annotation may count once more nodes are online
+            yield ()  # another annotation may be adopted once more nodes are online
             return
         for name in self._sites:
             obstacles = list(by_itself(state, self._unit, name))
@@ -142,7 +144,7 @@ class _Search:
                 yield self._note(suggestion for (suggestion,) in obstacles)
 
     def _note(self, suggestions: Iterable[Suggestion]) -> Chosen:
-        """Keep changes in mind, and return them in the order in which they are made."""
+        """Register changes, and return them in the order in which they are applied."""
         changes = dict.fromkeys(suggestions)
         for suggestion in changes:
             self._known.setdefault(suggestion, len(self._known))
@@ -156,7 +158,7 @@ class _Search:
         return Counterfactual(node=_places(state, self._unit, self._sites)[0], suggestions=chosen)
 
     def _next(self, state: ClusterState, unit: UnitName) -> Iterator[tuple[int, int, Suggestion]]:
-        """Yield what removes one obstacle on each site, with the least number and effort of all it takes."""
+        """Yield the changes for the first obstacle of each site, with lower bounds of count and effort."""
         row, general = state.rows.get(unit), list(everywhere(state, unit))
         if row is None or not all(general):
             return
@@ -168,7 +170,7 @@ class _Search:
             key=lambda name: (-table[name].preferences, name),
         ):
             obstacles = [*general, *on_node(state, unit, name)]
-            if before.grants or not obstacles:  # what ran before anything was changed has to be sent
+            if before.grants or not obstacles:  # a unit that was already running needs a move
                 obstacles += placed_elsewhere(state, unit, name)
             if obstacles:
                 found.append((not all(obstacles), *_least(filter(None, obstacles)), obstacles))
@@ -181,7 +183,7 @@ class _Search:
 
 
 def attempt(dry_run: DryRun, suggestions: Iterable[Suggestion]) -> ClusterState | None:
-    """Return what the cluster comes to with these changes; None if one is refused, or it never rests."""
+    """Return the state that these changes lead to; None if one is refused or the plans never converge."""
     state = dry_run.copy()
     for suggestion in suggestions:
         if any(say(state, command).refusal for command in suggestion.commands(state)):
@@ -192,7 +194,7 @@ def attempt(dry_run: DryRun, suggestions: Iterable[Suggestion]) -> ClusterState 
 def find_stuck(
     state: ClusterState, unit: UnitName, sites: Sequence[NodeName], path: tuple[UnitName, ...] = ()
 ) -> UnitName | None:
-    """Name the unit that has no place: this one, or one that it needs; None when it can run on a site."""
+    """Return the unit, or a provider of it, that has no node; None if the unit can run on a site."""
     row = state.rows.get(unit)
     if row is None or row.spec is None or not is_asked_for(state, row):
         return unit
@@ -206,7 +208,7 @@ def find_stuck(
 
 
 def _targets(state: ClusterState, unit: UnitName) -> list[NodeName]:
-    """List the nodes that would be news: all of them for a unit that does not run, else the others."""
+    """List the nodes to try: all nodes if the unit cannot run, otherwise the nodes without it."""
     nodes = _present(state)
     if find_stuck(state, unit, nodes) is not None:
         return nodes
@@ -219,7 +221,7 @@ def _present(state: ClusterState) -> list[NodeName]:
 
 
 def _places(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> list[NodeName]:
-    """List the sites on which a unit runs, or is to."""
+    """List the sites on which a unit runs or is about to run."""
     row = state.rows[unit]
     online = [state.nodes[name] for name in sites if state.nodes[name].state is NodeState.ONLINE]
     if row.spec is None or row.spec.is_exclusive:
@@ -232,12 +234,12 @@ def _places(state: ClusterState, unit: UnitName, sites: Sequence[NodeName]) -> l
 
 
 def _cost(chosen: Chosen) -> tuple[int, int]:
-    """Return how many changes these are, and what effort."""
+    """Return the number of changes and their total effort."""
     return len(chosen), sum(suggestion.effort for suggestion in chosen)
 
 
 def _least(obstacles: Iterable[Ways]) -> tuple[int, int]:
-    """Return a lower bound of the changes and their effort: one for each blocker that shares none."""
+    """Return lower bounds of the number of changes and their effort, counting only disjoint obstacles."""
     number, effort, seen = 0, 0, dict[Suggestion, None]()
     for ways in obstacles:
         if not any(suggestion in seen for suggestion in ways):

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""For how long units are down that are restarted or moved, with those that go down for their sake.
+"""Estimates how long restarted or moved units are down, including the units that stop with them.
 
-A unit stops when all is down that needs it, and starts when all is up that it needs, so who needs it is down
-for longer than it is. How long each takes is for others to find out; where one part is not known, the whole
-is not known either. What the cluster itself takes, some commits, is left out.
+A unit stops after its dependents and starts after its providers, so a dependent is down for longer than its
+provider. The caller supplies each unit's stop and start time. If any part is unknown, the total is unknown.
+The cluster's own overhead of a few commits is not included.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,12 +22,12 @@ class Span:
 
     usec: Usec
     is_measured: bool
-    """Whether it took so long the last time; else it takes no longer, as timeouts see to."""
+    """True if the time was measured at the last run; False if it is an upper bound from timeouts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Times:
-    """How long a unit takes to go down and to come up; None: nobody knows, and nothing limits it."""
+    """A unit's stop and start time; None if the time is neither measured nor limited by a timeout."""
 
     stop: Span | None
     start: Span | None
@@ -40,14 +40,14 @@ _UNKNOWN: Final = Times(stop=None, start=None)
 def downtimes(
     state: ClusterState, outcomes: Sequence[Outcome], times: Mapping[UnitName, Times]
 ) -> dict[UnitName, Span | None]:
-    """Reckon for each unit that goes down and comes back."""
+    """Return the downtime of each unit that is restarted or moved; None where it is unknown."""
     units = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
     estimator = _Estimator(state, units, times)
     return {unit: estimator.down(unit) for unit in units}
 
 
 class _Estimator:
-    """What is known of units that go down together; a circle of them is cut where it is entered."""
+    """Computes the times of units that stop together. A cycle is cut where the recursion enters it."""
 
     def __init__(
         self, state: ClusterState, units: Sequence[UnitName], times: Mapping[UnitName, Times]
@@ -58,7 +58,7 @@ class _Estimator:
         self._downs: dict[UnitName, Span | None] = {}
 
     def down(self, unit: UnitName) -> Span | None:
-        """Say how long it takes from the stop of a unit until it is up."""
+        """Return the time from the beginning of a unit's stop until the unit is up again."""
         if unit not in self._downs:
             self._downs[unit] = _AT_ONCE
             providers = [name for name, users in self._users.items() if unit in users]
@@ -68,7 +68,7 @@ class _Estimator:
         return self._downs[unit]
 
     def _wait(self, unit: UnitName) -> Span | None:
-        """Say how long after the first stop of all a unit is stopped: when its users are down."""
+        """Return the time from the first stop until a unit's stop begins, after its dependents' stops."""
         if unit not in self._waits:
             self._waits[unit] = _AT_ONCE
             ends = [_sum(self._wait(name), self._times[name].stop) for name in self._users[unit]]

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What would come of it: commands on a copy of the state, and all that the leader would plan after them.
+"""Applies commands to a copy of the state, followed by all plans that the leader would make.
 
-Decides nothing itself: the log's own rules apply the commands, the leader's own planner plans. Time and
-failures are left out: who is to stop a unit has done so at once.
+The dry run uses the real state machine and the real planner. It does not model time or failures: every stop
+succeeds immediately.
 """
 
 from collections.abc import Iterator
@@ -15,19 +15,19 @@ from synod.model.unit_state import UP_STATES
 from synod.planner.units.plan import Decision, as_command, concerned, decide
 
 ROUNDS_MAX: Final = 100
-"""Plans after which a cluster is said not to come to rest; few take more than three."""
+"""The number of plans after which a dry run is considered not to converge. Few need more than three."""
 
 
 class DryRun:
-    """A cluster at rest, to try things on: each attempt begins with the same state.
+    """A converged copy of the cluster's state, from which each trial starts.
 
     Raises:
-        MalformedError: the image is none of encode_state().
+        MalformedError: the image is not a result of encode_state().
     """
 
     def __init__(self, image: bytes) -> None:
         self.state = decode_state(image)
-        """To be looked at only."""
+        """The converged state. Do not modify it; use copy()."""
         settle(self.state)
         self._image = encode_state(self.state)
 
@@ -42,9 +42,9 @@ def say(state: ClusterState, command: Command) -> Change:
 
 
 def settle(state: ClusterState, taken: list[Decision] | None = None) -> bool:
-    """Bring a state to where the leader would; return whether it comes to rest there.
+    """Apply plans and their consequences until nothing changes; return whether the state converged.
 
-    The decisions on the way are added to ``taken``.
+    The planner's decisions are appended to ``taken``.
     """
     units = list(state.rows)
     for _ in range(ROUNDS_MAX):
@@ -61,9 +61,10 @@ def settle(state: ClusterState, taken: list[Decision] | None = None) -> bool:
 
 
 def proofs(state: ClusterState) -> Iterator[Release | Observe]:
-    """Yield what the holders of grants are about to say: that nothing runs of what is to stop.
+    """Yield the entries that grant holders would propose next.
 
-    And that what is to relieve others is up.
+    These are the releases of instances that have to stop, and the reports that start-first replacements are
+    up.
     """
     for row in state.rows.values():
         for grant in row.grants.values():

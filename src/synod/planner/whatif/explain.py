@@ -7,7 +7,7 @@ from synod.planner.units.score import Score
 
 
 def as_data(score: Score) -> Mapping[str, int | str | Sequence[Mapping[str, int | str]]]:
-    """Return the points, their origins, and why the node is ruled out; empty if it is not."""
+    """Return a node's score, its reasons, and in "blocked" why it is ruled out ("" if it is not)."""
     return {
         "score": score.points,
         "reasons": [{"points": reason.points, "text": reason.text} for reason in score.reasons],

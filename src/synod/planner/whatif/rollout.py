@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What new annotations would do, once every node that has the units has them as well.
+"""Predicts the effect of new annotations, once all nodes that have the units report them.
 
-Law: what it says was tried on a copy of the state, by the leader's own planner. An annotation alone restarts
-nothing (safety rule 7.1); what moves does so for units that wait, and may have a place by the change.
+The prediction comes from running the leader's planner on a copy of the state. A change of an annotation
+alone restarts no unit (docs/safety.md, 7.1). Units move only for the sake of waiting units that the change
+makes placeable.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -21,12 +22,12 @@ from synod.planner.units.plan import Decision, InPlace, Placement, Withdrawal
 from synod.planner.whatif.dry_run import say, settle
 
 Annotations = Mapping[UnitName, UnitSpec | None]
-"""What units are to have; None for one that is to lose its annotation."""
+"""Unit -> its new annotation, or None if its annotation is removed."""
 Homes = dict[UnitName, tuple[NodeName, ...]]
 
 
 class Action(StrEnum):
-    """What happens to a unit."""
+    """The effect of a rollout on a unit."""
 
     NOTHING = "nothing"
     START = "start"
@@ -37,7 +38,7 @@ class Action(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """What happens to one unit, from which nodes to which, and why."""
+    """The predicted action on a unit, its nodes before and after, and the reason."""
 
     unit: UnitName
     action: Action
@@ -49,10 +50,10 @@ class Outcome:
 def roll_out(
     state: ClusterState, annotations: Annotations, here: NodeName, running: Sequence[UnitName] = ()
 ) -> list[Outcome]:
-    """Change a state as new annotations would, and say what happens, in this order.
+    """Apply new annotations to ``state``, which is modified, and return the outcomes in order.
 
-    ``running`` lists those of the units that run on this node, ``here``, without having been annotated.
-    Without annotations it is what the leader is about to do as things are.
+    ``running`` lists the units that already run on the local node ``here`` without an annotation. With no
+    annotations, the result is the leader's next decisions for the current state.
     """
     before = _homes(state)
     for unit, spec in annotations.items():
@@ -77,7 +78,7 @@ def roll_out(
 def _reports(
     state: ClusterState, unit: UnitName, spec: UnitSpec | None, here: NodeName, *, is_running: bool
 ) -> Iterator[ReportSpecs]:
-    """Yield what the nodes that have a unit would report; of one that is new, all that may run units."""
+    """Yield the reports of the nodes that have a unit; for a new unit, of all nodes that may run units."""
     row = state.rows.get(unit)
     able = [name for name, node in state.nodes.items()
             if node.state is not NodeState.LEFT and node.role is not RequestedRole.WITNESS]  # fmt: skip
@@ -95,7 +96,7 @@ def _homes(state: ClusterState) -> Homes:
 
 
 def _outcomes(taken: Sequence[Decision], before: Homes, after: Homes) -> Iterator[Outcome]:
-    """Yield what becomes of each unit about which something was decided, with the first reason."""
+    """Yield the outcome for each unit with a decision, using the reason of its first decision."""
     seen: dict[UnitName, None] = {}
     for one in taken:
         if one.unit in seen or (isinstance(one, Placement) and one.node is None):
@@ -114,7 +115,7 @@ def _outcomes(taken: Sequence[Decision], before: Homes, after: Homes) -> Iterato
 
 
 def _dependents(state: ClusterState, provider: Outcome) -> Iterator[Outcome]:
-    """Yield the units that run, and go down with another one."""
+    """Yield the outcomes of the running units that stop with a provider."""
     unit = provider.unit
     for name in companions(state, unit):
         row = state.rows[name]
@@ -133,7 +134,7 @@ def _dependents(state: ClusterState, provider: Outcome) -> Iterator[Outcome]:
 
 
 def companions(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
-    """Yield the units that go down with another one; not those that have a choice."""
+    """Yield the units that stop with a unit, except those that have an alternative provider."""
     edges = state.edges
     for name in dict.fromkeys((*edges.needed_by.get(unit, ()), *edges.stopped_with.get(unit, ()))):
         spec = state.rows[name].spec
@@ -143,7 +144,7 @@ def companions(state: ClusterState, unit: UnitName) -> Iterator[UnitName]:
 
 
 def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
-    """Say what a unit does that is left alone, and what its next start would do."""
+    """Describe the state of an unaffected unit, and where its next start would place it."""
     row = state.rows[unit]
     if row.spec is None or not row.reports:
         return "it is no longer annotated: running instances keep running, outside the cluster's control"
@@ -161,7 +162,7 @@ def _why_nothing(state: ClusterState, unit: UnitName, here: NodeName) -> str:
 
 
 def _after_a_start(state: ClusterState, unit: UnitName, here: NodeName) -> tuple[NodeName, ...]:
-    """Stop a unit and start it, on a copy, and return where it runs then."""
+    """Stop and start a unit on a copy of the state, and return its nodes afterwards."""
     trial = decode_state(encode_state(state), known=state.specs)
     for desired in Desired.STOPPED, Desired.STARTED:
         say(trial, SetDesired(unit=unit, desired=desired, node=here))

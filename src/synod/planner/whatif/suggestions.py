@@ -37,11 +37,11 @@ class Effort(IntEnum):
     """The effort of a suggested change, the smallest first."""
 
     WORD = 1
-    """A command that touches nothing else."""
+    """A command that affects no other unit."""
     MOVE = 2
     """A command that restarts another unit elsewhere."""
     MACHINE = 3
-    """Somebody has to see to a machine."""
+    """An administrator has to repair or check a machine."""
     FILES = 4
     """An annotation has to be changed on every node."""
     LOSS = 5
@@ -50,21 +50,21 @@ class Effort(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Suggestion:
-    """One constraint that is in force, and what would lift it; told apart by ``otherwise``."""
+    """A constraint that applies now, and a change that would lift it. Only ``otherwise`` is compared."""
 
     text: str = field(compare=False)
-    """What is so."""
+    """A description of the constraint."""
     otherwise: str
-    """What would have to be so: the words after "if"."""
+    """The changed condition, worded to follow "if"."""
     effort: Effort = field(compare=False)
     verb: str = field(default="", compare=False)
-    """The command that makes it so; empty where there is none."""
+    """The command line that makes the change; empty if there is none."""
     commands: Callable[[ClusterState], Iterable[Command]] = field(compare=False)
-    """The entries that would say so in a log that has come to a state."""
+    """Returns the log entries that make the change in a given state."""
 
 
 def ask_for(row: Row) -> Suggestion:
-    """Start a unit, which also forgets its failures."""
+    """Suggest starting a unit, which also resets its fail counts."""
     unit, where = row.unit, ", ".join(sorted(row.fail_counts))
     is_tired = row.is_wanted and not row.stopped_with and bool(where)
     return Suggestion(
@@ -79,7 +79,7 @@ def ask_for(row: Row) -> Suggestion:
 
 
 def move(unit: UnitName, node: NodeName, text: str, effort: Effort = Effort.WORD) -> Suggestion:
-    """Send the only instance of a unit to a node."""
+    """Suggest moving the only instance of a unit to a node."""
     return Suggestion(
         text=text,
         otherwise=f"{unit} were moved to {node}",
@@ -90,7 +90,7 @@ def move(unit: UnitName, node: NodeName, text: str, effort: Effort = Effort.WORD
 
 
 def stop(row: Row, text: str) -> Suggestion:
-    """Stop a unit that has nowhere else to go."""
+    """Suggest stopping a unit that cannot move to another node."""
     return Suggestion(
         text=text,
         otherwise=f"{row.unit} were stopped",
@@ -103,7 +103,7 @@ def stop(row: Row, text: str) -> Suggestion:
 
 
 def adopt(unit: UnitName, node: NodeName) -> Suggestion:
-    """Let one node's annotation count."""
+    """Suggest adopting a node's annotation of a unit."""
     return Suggestion(
         text=f"the annotations of {unit} differ",
         otherwise=f"the annotation of {unit} on {node} were adopted",
@@ -114,7 +114,7 @@ def adopt(unit: UnitName, node: NodeName) -> Suggestion:
 
 
 def undrain(node: NodeName) -> Suggestion:
-    """Let a node run units again."""
+    """Suggest ending the drain of a node."""
     return Suggestion(
         text=f"{node} is drained",
         otherwise=f"{node} were not drained",
@@ -125,7 +125,7 @@ def undrain(node: NodeName) -> Suggestion:
 
 
 def set_ticket(ticket: str, verb: TicketVerb) -> Suggestion:
-    """Have a ticket granted, or not on standby."""
+    """Suggest granting a ticket, or ending its standby."""
     is_loss = verb is TicketVerb.GRANT
     return Suggestion(
         text=f"the ticket '{ticket}' is {'not granted' if is_loss else 'on standby'}",
@@ -137,7 +137,7 @@ def set_ticket(ticket: str, verb: TicketVerb) -> Suggestion:
 
 
 def bring_back(node: NodeRow) -> Suggestion:
-    """Have a node online again: the same incarnation if it may still be there, else its next one."""
+    """Suggest bringing a node online. A lost or unmanaged node keeps its incarnation."""
     is_there = node.state in (NodeState.LOST, NodeState.UNMANAGED)
     boot = node.boot if is_there and node.boot else f"{node.boot}+"
     return Suggestion(
@@ -149,7 +149,7 @@ def bring_back(node: NodeRow) -> Suggestion:
 
 
 def prove_off(node: NodeRow, unit: UnitName) -> Suggestion:
-    """Have it proved that a node runs nothing any more: its units may start elsewhere."""
+    """Suggest proving that a node is off, so that its units may start elsewhere."""
     return Suggestion(
         text=f"{node.name}, which is {node.state}, may still run {unit}",
         otherwise=f"{node.name} were confirmed to be off",
@@ -161,7 +161,7 @@ def prove_off(node: NodeRow, unit: UnitName) -> Suggestion:
 
 
 def install(unit: UnitName, node: NodeName, text: str) -> Suggestion:
-    """Give a node the annotation that counts."""
+    """Suggest installing the adopted annotation on a node."""
 
     def commands(state: ClusterState) -> Iterable[Command]:
         report = SpecReport(unit=unit, spec=state.rows[unit].spec)
@@ -176,7 +176,7 @@ def install(unit: UnitName, node: NodeName, text: str) -> Suggestion:
 
 
 def annotate(unit: UnitName, assignment: str, edit: Edit, otherwise: str = "") -> Suggestion:
-    """Change the annotation of a unit on all nodes that have the one that counts."""
+    """Suggest editing a unit's annotation on all nodes that have the adopted version."""
     return Suggestion(
         text=f"{assignment} of {unit}",
         otherwise=otherwise or f"{assignment} of {unit} were removed",
@@ -186,7 +186,7 @@ def annotate(unit: UnitName, assignment: str, edit: Edit, otherwise: str = "") -
 
 
 def reannotate(state: ClusterState, unit: UnitName, edit: Edit) -> list[Command]:
-    """Return what the nodes say once their annotation was changed, and that it counts."""
+    """Return the entries with which the nodes report an edited annotation, and the cluster adopts it."""
     row = state.rows[unit]
     if row.spec is None:
         return []
