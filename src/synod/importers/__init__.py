@@ -1,2 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Other cluster managers' configurations, translated to annotated units."""
+"""Translates the configurations of other cluster managers to annotated units, for ``synodctl import``.
+
+``cib`` reads Pacemaker's configuration, and ``fleet`` reads units written for fleet. Both report every
+feature that they cannot translate. Start reading at cib/load.py or fleet/annotate.py.
+"""

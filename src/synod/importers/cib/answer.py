@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A plan for an imported configuration, as programs read it: ``synodctl import cib --plan``."""
+"""The plan for an imported configuration, in the form that ``synodctl import cib --plan`` prints."""
 
 from collections.abc import Iterator, Mapping
 from typing import TypedDict
@@ -10,20 +10,20 @@ from synod.planner.pacemaker.outcome import Plan
 
 
 class Answer(TypedDict):
-    """What is printed."""
+    """The JSON output of ``synodctl import cib --plan``."""
 
     resources: dict[str, list[list[str]]]
-    """Resource -> its nodes, each with a role."""
+    """Resource -> [node, role] for each node on which it will run."""
     fenced: list[str]
     actions: list[list[str]]
-    """Task, resource and node, in order; of a fencing only task and node are not empty."""
+    """[task, resource, node] in order of execution. The resource is empty for a fencing action."""
 
 
 Places = Mapping[str, tuple[tuple[str, Role], ...]]
 
 
 def answer(loaded: Loaded, plan: Plan) -> Answer:
-    """Return where each resource will be, who is fenced, and what is done in which order."""
+    """Return the final placement of each resource, the nodes to fence, and the ordered actions."""
     places = {place.resource: place.nodes for place in plan.places}
     resources: dict[str, list[list[str]]] = {}
     for top in loaded.cluster.resources:
@@ -37,7 +37,11 @@ def answer(loaded: Loaded, plan: Plan) -> Answer:
 
 
 def _shown(facts: Resource, places: Places) -> Iterator[tuple[str, tuple[tuple[str, Role], ...]]]:
-    """Yield what is shown: instances by the name that they share, replicas by that of their guest."""
+    """Yield the displayed name and the nodes of each primitive or replica in a resource.
+
+    Instances of an anonymous clone share a name. A replica is shown under the name of its guest node, or of
+    its container if it has no guest node.
+    """
     if facts.kind is not Kind.BUNDLE:
         for child in facts.children:
             yield from _shown(child, places)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A CIB -> the facts that the general planner needs."""
+"""Loads a CIB into the ``Cluster`` that is the input of the planner's Pacemaker front end."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,7 +20,7 @@ from synod.planner.core.facts import Cluster
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loaded:
-    """The facts, and what they were made from."""
+    """The planner's input, together with the parsed configuration from which it was built."""
 
     cluster: Cluster
     configuration: Element
@@ -31,7 +31,10 @@ class Loaded:
 
 
 def load_file(path: Path, now: str = "") -> Loaded:
-    """Read a file; raise ConfigError, which begins with file and line, or OSError."""
+    """Load a CIB file; ``now`` is as for load().
+
+    Raises OSError if the file cannot be read, and ConfigError, with file and line, if it is invalid.
+    """
     cib = read(path)
     try:
         return load(cib, now)
@@ -40,7 +43,11 @@ def load_file(path: Path, now: str = "") -> Loaded:
 
 
 def load(cib: Element, now: str = "") -> Loaded:
-    """Read a CIB as of a moment: the one given, else that of the CIB, else now."""
+    """Load a parsed CIB.
+
+    Time-based rules are evaluated at ``now`` if that is given, else at the CIB's execution date, else at the
+    current time. Raises UsageError if ``now`` is not a date.
+    """
     configuration = cib.first("configuration") or Element("configuration", {})
     resolve(configuration)
     options = read_options(cib, configuration, now)

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units with [X-Fleet] sections -> the same units with [X-Synod], and a list of all that is not the same.
+"""Translates [X-Fleet] sections to [X-Synod] sections, and lists every difference in behaviour.
 
-Decides which key stands for an option. Machines are known by attributes of nodes, since the files say
-nothing of host names. Source: fleet's documentation of unit files and scheduling; its scheduler where that
-is silent.
+Machines are selected by node attributes, because fleet's unit files contain no host names. Source: fleet's
+documentation of unit files and scheduling, and its scheduler for cases that are not documented.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,9 +23,9 @@ OLD_NAMES: Final = {
     "X-ConditionMachineID": "MachineID", "X-ConditionMachineOf": "MachineOf",
     "X-ConditionMachineMetadata": "MachineMetadata", "X-Conflicts": "Conflicts",
 }  # fmt: skip
-"""Those of releases before 0.8."""
+"""The option names of fleet releases before 0.8 -> their current names."""
 _MOVED: Final = ("After", "Before", "Requires", "Requisite", "BindsTo", "Wants", "PartOf")
-"""Dependencies that hold across nodes when [X-Synod] says them."""
+"""The dependencies that apply across nodes when they are moved to [X-Synod]."""
 _TRUE: Final = ("true", "yes", "1", "on", "t")
 _MACHINE: Final = "machine-id"
 _SAMPLE: Final = "instance"
@@ -37,7 +36,7 @@ Keys = dict[str, dict[str, None]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Remark:
-    """One thing that is not as it was."""
+    """A feature that was changed or dropped, with its file and line."""
 
     file: str
     line: int
@@ -55,13 +54,13 @@ class Option:
     line: int
 
     def remark(self, what: str, hint: str = "") -> Remark:
-        """Say something of it."""
+        """Return a remark about this option."""
         return Remark(file=self.file, line=self.line, what=f"{self.name}={self.value}: {what}", hint=hint)
 
 
 @dataclass(slots=True, kw_only=True)
 class Translation:
-    """What a directory becomes."""
+    """The result of translating a directory."""
 
     files: dict[str, str] = field(default_factory=dict)
     """Path -> text."""
@@ -90,7 +89,7 @@ class _Translator:
         self.result = Translation()
         self.everywhere = [name for name, unit in units.items() if _is_global(unit)]
         self.known = [name for name in units if split_name(name).instance != ""]
-        """Units that can run: no templates."""
+        """The units that can run, that is, all but templates."""
         self.open = [name for name in units if name not in self.known and not self._instances(name)]
         """Templates of which no instance is known."""
 
@@ -98,7 +97,7 @@ class _Translator:
         return [name for name in self.known if name != template and template_of(name) == template]
 
     def add(self, unit: UnitFile) -> None:
-        """Translate one unit; an instance that is a symlink differs from its template by its neighbours."""
+        """Translate a unit. A symlinked instance gets only a drop-in with its own SeparateFrom=."""
         path = f"etc/systemd/system/{unit.name}"
         keys: Keys = {}
         if split_name(unit.name).suffix in UNSTARTABLE:
@@ -114,10 +113,10 @@ class _Translator:
                 self._keep_apart(unit, _concrete(unit.name), keys)
             self.result.files[path] = self._rewrite(unit, keys)
 
-    # Where it runs
+    # Placement
 
     def _place(self, unit: UnitFile, keys: Keys) -> None:
-        """Translate what a unit says of machines."""
+        """Translate the options that select machines."""
         is_global = unit.name in self.everywhere
         metadata: dict[str, list[Option]] = {}
         if is_global:
@@ -152,7 +151,7 @@ class _Translator:
             keys.setdefault("ColocateWith", {})[option.value] = None
 
     def _describe(self, name: str, options: list[Option], keys: Keys) -> None:
-        """Translate all values of one key of metadata, of which a machine needs any."""
+        """Translate all values of a metadata key. A machine matches if it has any of the values."""
         values = list(dict.fromkeys(option.value.partition("=")[2] for option in options))
         attribute = f"fleet-{name}" if name in BUILT_IN else name
         if len(values) == 1:
@@ -170,7 +169,7 @@ class _Translator:
     def _demand(
         self, option: Option, name: str, value: str, keys: Keys, why: str = "", hint: str = ""
     ) -> None:
-        """Ask for an attribute, which somebody has to set."""
+        """Add a Where= condition, and a reminder that the administrator has to set the attribute."""
         if not is_attribute_name(name) or not is_attribute_value(value):
             self.result.dropped.append(option.remark("not a valid name or value for a node attribute"))
             return
@@ -180,7 +179,7 @@ class _Translator:
         self.result.changed.append(option.remark(what, hint or "set the attribute on the matching nodes"))
 
     def _keep_apart(self, unit: UnitFile, name: str, keys: Keys) -> None:
-        """Translate patterns of units that are not to be on the same machine."""
+        """Expand the patterns of Conflicts= and Replaces= to a list of units in SeparateFrom=."""
         for option in _options(unit):
             if option.name not in ("Conflicts", "Replaces"):
                 continue
@@ -203,7 +202,7 @@ class _Translator:
     def _tell(
         self, option: Option, found: list[UnitName], apart: list[UnitName], unknown: list[UnitName]
     ) -> None:
-        """Say what a list of units does not do that a pattern did."""
+        """Report how the expanded list of units behaves differently from the pattern."""
         for other in found:
             if other not in apart:
                 self.result.dropped.append(option.remark(f"{other} runs on every node"))
@@ -219,10 +218,10 @@ class _Translator:
             what = "SeparateFrom= lists only the units that match now"
             self.result.changed.append(option.remark(what, "add new units to the list"))
 
-    # The text
+    # Rewriting the file
 
     def _rewrite(self, unit: UnitFile, keys: Keys) -> str:
-        """Put [X-Synod] in the place of [X-Fleet], and leave the rest as it is."""
+        """Return the unit's text with [X-Synod] in place of [X-Fleet], and with dependencies moved."""
         lines = [[line] for line in unit.text.rstrip("\n").split("\n")]
         for assignment in unit.ini.assignments:
             if assignment.section == "Unit" and assignment.key in _MOVED:
@@ -246,7 +245,7 @@ class _Translator:
         return "\n".join(line for part in lines for line in part).rstrip("\n") + "\n"
 
     def _move(self, unit: UnitFile, assignment: Assignment, keys: Keys, lines: list[list[str]]) -> None:
-        """Take units of the cluster out of a dependency in [Unit]."""
+        """Move the imported units that a dependency in [Unit] names to [X-Synod]."""
         names = [word.strip("\"'") for word in words(assignment.value)]
         ours = [name for name in names if self._is_ours(name, unit.name)]
         if not ours:
@@ -267,7 +266,7 @@ class _Translator:
 
 
 def _options(unit: UnitFile) -> list[Option]:
-    """List the options of a unit, by their present names; a line may hold several values in quotes."""
+    """List a unit's options under their current names. A line may hold several quoted values."""
     return [
         Option(name=OLD_NAMES.get(one.key, one.key), value=value, file=unit.ini.path, line=one.line)
         for one in unit.ini.assignments
@@ -289,13 +288,13 @@ def _is_global(unit: UnitFile) -> bool:
 
 
 def _concrete(name: str) -> str:
-    """Return a name that can run: for a template, that of some instance."""
+    """Return the name of a sample instance for a template, and any other name unchanged."""
     parts = split_name(name)
     return f"{parts.prefix}@{_SAMPLE}.{parts.suffix}" if parts.instance == "" else name
 
 
 def _expanded(text: str, unit: str) -> str:
-    """Fill in the specifiers; a text with one that fleet does not know means nothing, and names no unit."""
+    """Expand the specifiers. A text with an unknown specifier is returned unchanged and matches no unit."""
     try:
         return expand(text, UnitName(unit), Host())
     except ValueError:

@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A directory of unit files as fleetctl(1) was given them -> their texts, or one clear error.
+"""Reads a directory of unit files, as they were given to fleetctl(1).
 
-Decides what counts as a unit: whatever has the name of one. A symlink to its template makes an instance
-known.
+Every entry with a valid unit name is read as a unit. A symlink to a template declares an instance of it.
 """
 
 import stat
@@ -17,7 +16,7 @@ from synod.config.specifiers import split_name
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitFile:
-    """One entry; an instance that is only a symlink to its template has the text of that."""
+    """A unit file. An instance that is a symlink to its template has the template's text."""
 
     name: UnitName
     ini: IniFile
@@ -26,11 +25,11 @@ class UnitFile:
 
 
 def read_directory(directory: Path) -> dict[UnitName, UnitFile]:
-    """Read all units of a directory, by name.
+    """Read all units of a directory, sorted by name.
 
     Raises:
-        ConfigError: there is none, or a file is none of a unit; the text begins with the file.
-        OSError: something cannot be read.
+        ConfigError: there is no unit, or a file is not a valid unit file. The message begins with the path.
+        OSError: the directory or a file cannot be read.
     """
     names = sorted(path.name for path in directory.iterdir() if is_unit_name(path.name))
     if not names:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Bundles taken apart: for each replica a container, perhaps an address, a connection and what runs inside.
+"""Expands bundles into replicas: a container, and optionally an address, a connection and a resource.
 
-Source: planner semantics, 20. Names are those that Pacemaker gives; its histories use them.
+The generated resources get the same names as in Pacemaker, because the operation histories refer to them.
 """
 
 import re
@@ -19,7 +19,7 @@ _BAD = re.compile(r"[^A-Za-z0-9._-]")
 
 
 def unfold(inventory: Inventory, one: Configured) -> None:
-    """Fill in the replicas of a bundle; one that Pacemaker would refuse stays empty."""
+    """Create the replicas of a bundle. A bundle that Pacemaker would reject remains empty."""
     launcher = one.element.first(*_AGENTS)
     if launcher is None:
         return
@@ -56,7 +56,7 @@ def unfold(inventory: Inventory, one: Configured) -> None:
 
 
 def _next(address: str, number: int) -> str:
-    """Return one of the addresses that follow the first."""
+    """Return the IPv4 address of replica ``number``, skipping addresses that end in .255 or .0."""
     try:
         found = IPv4Address(address)
         for _ in range(number):
@@ -80,7 +80,7 @@ def _build(inventory: Inventory, one: Configured, agent: str, name: str) -> Reso
 def _clone(
     inventory: Inventory, one: Configured, inside: Element, count: int, per_host: int, promoted: int
 ) -> Configured | None:
-    """Put what runs inside into a clone, of which each container gets an instance."""
+    """Wrap the bundled resource in a clone with one instance for each container."""
     words = {"ordered": "true", "clone-max": str(count), "clone-node-max": str(per_host),
              "globally-unique": "true" if per_host > 1 else "false"}  # fmt: skip
     if promoted:
@@ -101,7 +101,7 @@ def _clone(
 def _connect(
     inventory: Inventory, one: Configured, replica: Replica, clone: Resource, number: int
 ) -> Resource:
-    """Add the guest inside a container, and the connection to it."""
+    """Add the guest node of a replica, and return the resource that connects to it."""
     name = f"{one.element.id}-{number}"
     if name in inventory.all:
         name = f"pcmk-internal-{replica.child.id if replica.child else ''}-remote-{number}"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Resources that connect remote nodes and guests: which they are, and those that nobody configures."""
+"""Connection resources of remote and guest nodes: recognizes them, and creates the implicit ones."""
 
 from synod.importers.cib.parse.document import Element
 
@@ -13,7 +13,7 @@ def is_connection(element: Element) -> bool:
 def connection(
     name: str, launcher: str, meta: dict[str, str | None], address: str | None, port: str | None
 ) -> Element:
-    """Make the connection to a guest, which nobody has to configure."""
+    """Create the implicit connection resource of a guest node."""
     words = {"internal_rsc": "true", "container": launcher, **meta}
     params = {"addr": address, "port": port}
     children = [

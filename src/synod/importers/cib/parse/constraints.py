@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Locations, colocations and tickets -> what the planner knows. Source: planner semantics, 3, 7 and 12."""
+"""Converts location, colocation and ticket constraints to the planner's types.
+
+Source: Pacemaker's pcmk_sched_location.c, pcmk_sched_colocation.c and pcmk_sched_tickets.c.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -20,14 +23,14 @@ class Constraints:
     """All constraints of a configuration."""
 
     def __init__(self, cib: Element, configuration: Element, names: Names) -> None:
-        """Read them in order."""
+        """Read the constraints in document order."""
         self.names = names
         self.locations: list[Location] = []
         self.pairs: list[Pair] = []
         self.orders: list[Order | Gate] = []
         self.tickets: list[Ticket] = []
         self.made: dict[int, Sequence[Pair | Order | Gate]] = {}
-        """Element, by identity -> what it means."""
+        """id() of a constraint element -> the colocations or orders that it produced."""
         self.granted = _read_tickets(cib)
         """Ticket -> whether it is granted, and whether it is on standby."""
         section = configuration.first("constraints")
@@ -77,7 +80,7 @@ class Constraints:
         self, element: Element, name: str, role: str | None = None, score: str | None = None, *,
         match: re.Match[str] | None = None,
     ) -> None:  # fmt: skip
-        """Enter what one constraint means for one resource."""
+        """Add the locations that a constraint defines for a single resource."""
         one = self.names.inventory.all[name]
         discovery = _DISCOVERY.get((element.get("resource-discovery") or "").casefold(), Discovery.ALWAYS)
         node, score = element.get("node"), score or element.get("score")
@@ -101,7 +104,7 @@ class Constraints:
             self.locations.append(Location(resource=name, scores=scores, role=wanted, discovery=discovery))
 
     def _is_alive(self, element: Element, one: Configured, node: str) -> bool:
-        """Return whether a constraint with a limited life applies."""
+        """Return whether a constraint's lifetime rules, if it has any, apply on a node."""
         rules = [rule for life in element.all("lifetime") for rule in life.all("rule")]
         return not rules or any(holds(rule, self._scope(one, node)) for rule in rules)
 
@@ -111,7 +114,7 @@ class Constraints:
                      params=inventory.parameters(one, node), meta=one.meta, match=match)  # fmt: skip
 
     def _rule(self, rule: Element, one: Configured, node: str, match: re.Match[str] | None) -> int | None:
-        """Return the points that a rule gives a node, None if it does not apply."""
+        """Return the score that a rule gives a node, or None if the rule does not apply."""
         if not holds(rule, self._scope(one, node, match)):
             return None
         attribute = rule.get("score-attribute")
@@ -156,7 +159,10 @@ class Constraints:
             )  # fmt: skip
 
     def _inside(self, one: Set, score: int, influence: str | None) -> Iterator[Pair]:
-        """Put the members of a set together, each with the one before it; or all apart."""
+        """Yield the colocations within a sequential set.
+
+        A positive score colocates each member with its neighbour. Any other score applies to every pair.
+        """
         role = one.attributes.get("role")
         own = one.attributes.get("score")
         score = read_score(own) if own is not None else score
@@ -173,7 +179,10 @@ class Constraints:
                 yield from self._pair(dependent, primary, score, influence, role, role)
 
     def _between(self, first: Set, then: Set, score: int, influence: str | None) -> Iterator[Pair]:
-        """Put one set with another: its first member with the other's last, or all that have no order."""
+        """Colocate the first member of ``first`` with the last member of ``then``.
+
+        A set that is not sequential takes part with all its members.
+        """
         dependents = first.members[:1] if first.is_sequential else first.members
         primaries = then.members[-1:] if then.is_sequential else then.members
         for dependent in dependents:
@@ -184,7 +193,7 @@ class Constraints:
     # Tickets
 
     def users(self, element: Element) -> list[tuple[str, str | None]]:
-        """List the resources that need a ticket, with the words for the roles in which they do."""
+        """List the resources that need a ticket, each with the constraint's role attribute."""
         sets = self.names.sets(element) or self.names.as_sets(element, ("rsc", "rsc-role", "role"))
         name = self.names.resource(element.get("rsc"))
         pairs = [(member, one.attributes.get("role")) for one in sets for member in one.members]
@@ -211,13 +220,13 @@ def _location_role(text: str | None) -> Role:
 
 
 def _pair_role(text: str | None) -> Role | None:
-    """Read the role of a constraint; None if it is no role."""
+    """Parse the role attribute of a constraint; return None if it is invalid."""
     role = ROLES.get((text or "started").casefold())
     return Role.UNKNOWN if role is Role.STARTED else role
 
 
 def _read_tickets(cib: Element) -> dict[str, tuple[bool, bool]]:
-    """Return which tickets are granted, and which are on standby."""
+    """Return for each ticket whether it is granted and whether it is on standby."""
     status = cib.first("status")
     section = status.first("tickets") if status is not None else None
     return {

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Dates and spans as CIBs write them: ISO 8601 in its many forms, and numbers with a unit."""
+"""Parses the dates and time spans of a CIB: the forms of ISO 8601, and numbers with a unit."""
 
 import re
 from datetime import UTC, datetime
@@ -9,7 +9,7 @@ from dateutil.parser import isoparse
 
 _SECONDS = re.compile(r"\d{9,11}", re.ASCII)
 _MOMENT = re.compile(r"(\d{4}-?(?:W\d\d-?\d|\d{3}|\d\d-?\d\d))(?:[T ]\s*(\S+)\s*(\S*))?", re.ASCII)
-"""A whole date, then time and zone. CIBs put spaces between them, which ISO 8601 does not allow."""
+"""A date, then optionally time and zone. CIBs separate them by spaces, which ISO 8601 does not allow."""
 _SPAN = re.compile(r"\s*(\d{1,18})(?:\.\d+)?\s*([a-z]*)", re.IGNORECASE | re.ASCII)
 _ISO_SPAN = re.compile(r"P(?=\d|T\d)((?:\d{1,9}[YMWD])*)T?((?:\d{1,9}[HMS])*)", re.ASCII)
 _ISO_PART = re.compile(r"(\d+)(\w)", re.ASCII)
@@ -23,7 +23,7 @@ _TIME_PARTS: Final = {"H": 3600, "M": 60, "S": 1}
 
 
 def read_moment(text: str) -> datetime | None:
-    """Read a point in time: seconds since 1970, or a date with or without a time; UTC unless it says so."""
+    """Parse seconds since 1970, or a date with optional time and zone (default UTC); None if invalid."""
     text = text.strip()
     if _SECONDS.fullmatch(text):
         return datetime.fromtimestamp(int(text), UTC)
@@ -38,7 +38,10 @@ def read_moment(text: str) -> datetime | None:
 
 
 def read_msec(text: str | None) -> int:
-    """Read a time span: a number, of seconds unless it has a unit, or an ISO 8601 duration; else 0."""
+    """Parse a time span and return milliseconds, or 0 if it is invalid.
+
+    The text is an ISO 8601 duration, or a number with an optional unit that defaults to seconds.
+    """
     if not text:
         return 0
     iso = _ISO_SPAN.fullmatch(text)

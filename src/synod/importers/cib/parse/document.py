@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""XML from somewhere else -> elements with line numbers, or one clear error.
+"""Parses untrusted XML into elements with line numbers.
 
-Decides what is refused: document types and entities, more than 256 MiB, 10 million elements or 100 levels.
+Rejects document types, entities, and input of more than 256 MiB, 10 million elements or 100 levels.
 """
 
 from collections.abc import Iterator
@@ -17,18 +17,18 @@ DEPTH_MAX: Final = 100
 
 
 class ExcessError(ValueError):
-    """A file asks for more than anybody has; the text begins with the line."""
+    """The input exceeds a size limit. The message begins with the line number."""
 
 
 class Element:
-    """One element; text between elements means nothing in a CIB."""
+    """An XML element. Text between elements is dropped, because it has no meaning in a CIB."""
 
     __slots__ = ("attributes", "children", "line", "tag")
 
     def __init__(
         self, tag: str, attributes: dict[str, str], children: "list[Element] | None" = None, line: int = 0
     ) -> None:
-        """Make an element, with its children if they are known."""
+        """Create an element. ``line`` is 0 for an element that is not in the file."""
         self.tag = tag
         self.attributes = attributes
         self.children: list[Element] = children if children is not None else []
@@ -40,30 +40,30 @@ class Element:
 
     @property
     def id(self) -> str:
-        """The attribute that nearly all elements have."""
+        """The ``id`` attribute, or "" if there is none."""
         return self.attributes.get("id", "")
 
     def all(self, *tags: str) -> "Iterator[Element]":
-        """Yield the children of some kinds."""
+        """Yield the children that have any of these tags."""
         return (child for child in self.children if child.tag in tags)
 
     def first(self, *tags: str) -> "Element | None":
-        """Return the first child of some kinds."""
+        """Return the first child that has any of these tags."""
         return next(self.all(*tags), None)
 
     def walk(self) -> "Iterator[Element]":
-        """Yield it and all below."""
+        """Yield this element and all its descendants, in document order."""
         yield self
         for child in self.children:
             yield from child.walk()
 
 
 def read(path: Path) -> Element:
-    """Read a file.
+    """Read a CIB file and return its root element.
 
     Raises:
-        ConfigError: it is no CIB; the text begins with file and line.
-        OSError: it cannot be read.
+        ConfigError: the file is not a valid CIB. The message begins with the file and, if known, the line.
+        OSError: the file cannot be read.
     """
     with path.open("rb") as file:
         data = file.read(SIZE_MAX + 1)
@@ -82,7 +82,10 @@ def read(path: Path) -> Element:
 
 
 def parse(data: bytes) -> Element:
-    """Parse a document; a ValueError begins with the line of what is refused."""
+    """Parse a document and return its root element.
+
+    Raises ExpatError for invalid XML, and ValueError, starting with the line number, for rejected input.
+    """
     parser = expat.ParserCreate()
     root = Element("", {})
     stack, count = [root], 0

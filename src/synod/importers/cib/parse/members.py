@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes: who is configured, what the status says of them, and who has to be fenced for that.
+"""Reads the configured nodes and their status, and decides which nodes have to be fenced.
 
-Source: planner semantics, 1. The state of remote nodes and guests follows from their connections.
+The state of a remote or guest node follows from its connection resource. Source: Pacemaker's unpack.c.
 """
 
 import re
@@ -19,7 +19,7 @@ class Members:
     """All nodes, by name and by id."""
 
     def __init__(self, cib: Element, configuration: Element, options: Options) -> None:
-        """Read the configured nodes; they are unclean until something is known of them."""
+        """Read the configured nodes. With startup fencing, a node is unclean until its state is read."""
         self.options = options
         self.nodes: dict[str, Node] = {}
         self._ids: dict[str, Node] = {}
@@ -36,7 +36,7 @@ class Members:
             self._read_attributes(element, node)
 
     def add(self, name: str, identity: str = "", *, score: int = 0, is_remote: bool = False) -> Node:
-        """Add a node, or return the one that is there."""
+        """Add a node, or return the existing node of that name."""
         if name in self.nodes:
             return self.nodes[name]
         node = Node(name=name, score=score, is_remote=is_remote)
@@ -73,7 +73,7 @@ class Members:
             node.attributes["#site-name"] = site
 
     def read_transient(self, state: Element, node: Node) -> None:
-        """Add the attributes that a node has until its next boot, and what they say of it."""
+        """Read a node's transient attributes, and derive its standby, maintenance and shutdown flags."""
         section = state.first("transient_attributes")
         if section is not None:
             self._read_attributes(section, node, overrides=True)
@@ -106,7 +106,7 @@ class Members:
             node.is_unclean = True
 
     def _judge(self, state: Element, node: Node, member: int, online: int) -> None:
-        """Decide whether a node is there, pending, or has to be fenced."""
+        """Decide whether a node is online, pending or unclean, in a cluster with fencing enabled."""
         if node.is_leaving:
             node.is_online = online > 0
             return
@@ -131,19 +131,19 @@ class Members:
             node.is_unclean = True
 
     def add_health(self) -> None:
-        """Sum up each node's health, once all attributes are known."""
+        """Compute each node's health score. Call this after all attributes were read."""
         for node in self.nodes.values():
             node.health = sum_health(self.options, node.attributes)
 
 
 def read_block_of_capacity(element: Element, scope: Scope, node: Node) -> None:
-    """Read what a node has room for; the first word counts."""
+    """Read a node's capacities. The first value of each name applies."""
     for name, value in read_block(element, "utilization", scope, {}).items():
         node.capacity.setdefault(name, read_integer(value))
 
 
 def _since(text: str | None, default: int) -> int:
-    """Read since when something is so: a time, or a boolean."""
+    """Parse a membership attribute, which is a time stamp or a boolean; true becomes a far future time."""
     if text is None:
         return default
     word = text.casefold()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What constraints name: resources, templates, tags, and sets of these."""
+"""Resolves the names in constraints: resources, templates, tags and resource sets."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from synod.importers.cib.parse.rules import is_true
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Set:
-    """Some resources of a constraint, with what it says of them."""
+    """A resource set of a constraint, with its attributes."""
 
     id: str
     members: tuple[str, ...]
@@ -19,20 +19,20 @@ class Set:
 
     @property
     def is_sequential(self) -> bool:
-        """Whether the order of the members counts."""
+        """Whether the order of the members matters; true by default."""
         return is_true(self.attributes.get("sequential"), default=True)
 
     @property
     def is_chained(self) -> bool:
-        """Whether other sets are ordered with one end only; that has to be said."""
+        """Whether orders between sets use only the first or last member; needs explicit ``sequential``."""
         return is_true(self.attributes.get("sequential"))
 
 
 class Names:
-    """Resolves names; unknown ones are noted, for the report."""
+    """Resolves names, and records the unknown names for the import report."""
 
     def __init__(self, configuration: Element, inventory: Inventory) -> None:
-        """Index what histories and tags call things."""
+        """Index the templates, the tags, and the names that operation histories use."""
         self.inventory = inventory
         self.unknown: dict[str, int] = {}
         """Name -> line of the constraint."""
@@ -45,14 +45,14 @@ class Names:
         }
 
     def resource(self, name: str | None) -> str | None:
-        """Return the resource that a name stands for; for an instance known by its history, its clone."""
+        """Return the id of the named resource, or None. An instance's history name yields its clone."""
         if name in self.inventory.all:
             return name
         one = self._histories.get(name or "")
         return one.top.facts.id if one is not None else None
 
     def resources(self, name: str | None, line: int) -> list[str]:
-        """Return the resources that a name stands for: one, or those of a template or tag."""
+        """Return the named resource, or the members of a template or tag. Records an unknown name."""
         found = self.resource(name)
         if found is not None:
             return [found]
@@ -62,11 +62,11 @@ class Names:
         return [member for member in listed if member is not None]
 
     def is_list(self, name: str | None) -> bool:
-        """Return whether a name is that of a template or tag."""
+        """Return whether a name refers to a template or tag."""
         return self.resource(name) is None and name in self._lists
 
     def sets(self, element: Element) -> list[Set]:
-        """Return the sets of a constraint; none if one of them names something unknown."""
+        """Return the sets of a constraint, or an empty list if any set contains an unknown name."""
         found = []
         for one in element.all("resource_set"):
             members = [self.resources(ref.id, one.line) for ref in one.all("resource_ref")]
@@ -77,10 +77,10 @@ class Names:
         return found
 
     def as_sets(self, element: Element, *sides: tuple[str, str, str]) -> list[Set]:
-        """Turn a constraint that names a template or tag into one between sets.
+        """Convert a constraint that names a template or tag to resource sets; else return an empty list.
 
-        Each side is the attribute that names a resource, the one that says more of it, and what that is
-        called in a set.
+        Each side consists of three attribute names: the attribute that names the resource, the attribute
+        with its role or action, and the name that the latter has in a set.
         """
         if not any(self.is_list(element.get(name)) for name, _, _ in sides):
             return []
@@ -89,7 +89,7 @@ class Names:
             and len(sides) > 1
             and sides[0][0] == "rsc"
         ):
-            return []  # two lists cannot be colocated
+            return []  # two templates or tags cannot be colocated
         found = []
         for name, more, called in sides:
             text = element.get(more)

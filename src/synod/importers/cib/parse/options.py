@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The options of a cluster, under old and new names -> the planner's tunables, and what the replay needs."""
+"""Reads the cluster options, under their old and new names, for the planner and the status replay."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -32,7 +32,7 @@ _STRATEGIES: Final = {
 
 @dataclass(slots=True, kw_only=True)
 class Options:
-    """What a CIB says of the cluster as a whole."""
+    """The cluster-wide settings of a CIB."""
 
     now: datetime
     values: Mapping[str, str]
@@ -40,7 +40,7 @@ class Options:
     resource_defaults: Element
     operation_defaults: Element
     health: Mapping[str, int] = field(default_factory=dict)
-    """What the words red, yellow and green are worth; empty when health does not count."""
+    """The scores of the health values red, yellow and green; empty if node health is disabled."""
 
     @property
     def seconds(self) -> int:
@@ -48,21 +48,24 @@ class Options:
         return epoch(self.now)
 
     def is_on(self, name: str, *, default: bool = False) -> bool:
-        """Return whether an option is set, as a boolean."""
+        """Return the value of a boolean option."""
         value = self.values.get(name)
         return default if value is None else is_true(value, default=default)
 
     def msec(self, name: str) -> int:
-        """Return an option that is a time span."""
+        """Return the value of a time span option in milliseconds, or 0 if it is not set."""
         return read_msec(self.values.get(name))
 
     def score_of(self, text: str) -> int:
-        """Read a score in which health may be written as a colour."""
+        """Parse a score, which may also be a health colour."""
         return self.health.get(text.casefold(), read_score(text))
 
 
 def read_options(cib: Element, configuration: Element, now: str) -> Options:
-    """Read what concerns the whole cluster; ``now`` overrides the time that the CIB was taken at."""
+    """Read the cluster options; ``now`` overrides the CIB's execution date.
+
+    Raises UsageError if ``now`` is not a date.
+    """
     moment = _now(cib, now)
     values: dict[str, str] = {}
     section = configuration.first("crm_config")
@@ -113,7 +116,7 @@ def _tune(cib: Element, options: Options) -> None:
 
 
 def _health(options: Options) -> dict[str, int]:
-    """Return what colours are worth under the strategy for health."""
+    """Return the score of each health colour under the configured node-health-strategy."""
     values = options.values
     match values.get("node-health-strategy", "none").casefold():
         case "migrate-on-red":
@@ -129,7 +132,7 @@ def _health(options: Options) -> dict[str, int]:
 
 
 def sum_health(options: Options, attributes: Mapping[str, str]) -> int:
-    """Add up what a node's attributes say of its health."""
+    """Return a node's health score: the sum of its ``#health`` attributes."""
     if not options.health:
         return 0
     is_progressive = options.values.get("node-health-strategy", "").casefold() == "progressive"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Order constraints -> what one action means for another. Source: planner semantics, 11."""
+"""Converts order constraints to orders between actions. Source: Pacemaker's pcmk_sched_ordering.c."""
 
 from collections.abc import Iterator
 
@@ -21,7 +21,7 @@ from synod.planner.core.scores import read_integer, read_score
 
 
 def read_order(element: Element, names: Names) -> Iterator[Order | Gate]:
-    """Yield what a rsc_order means."""
+    """Yield the orders that an rsc_order element defines, including the inverse orders."""
     kind = _kind(element.get("kind"), element.get("score"))
     is_symmetric = _is_symmetric(element.get("symmetrical"), kind)
     sets = names.sets(element) or names.as_sets(
@@ -52,7 +52,7 @@ def _is_symmetric(text: str | None, kind: str) -> bool:
 
 
 def _rules(kind: str, first: str, *, is_symmetric: bool, is_inverse: bool = False) -> int:
-    """Return what an order of a kind means for its actions."""
+    """Return the order flags for a kind of constraint whose first action is ``first``."""
     if kind == "Optional":
         return SEQUENCE
     if kind == "Serialize":
@@ -121,7 +121,7 @@ def _inside(one: Set, parent_kind: str, element: Element) -> Iterator[Order]:
 def _between(
     first: Set, then: Set, kind: str, *, is_symmetric: bool, is_inverse: bool
 ) -> Iterator[Order | Gate]:
-    """Order two sets: the last of one before the first of the other, or all of those that have no order."""
+    """Order two sets: their adjacent members if they are chained, otherwise all members."""
     actions = [one.attributes.get("action") or "start" for one in (first, then)]
     if is_inverse:
         actions = [OPPOSITE.get(action, "") for action in actions]

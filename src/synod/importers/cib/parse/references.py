@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Elements that stand for others: ``id-ref``."""
+"""Resolves ``id-ref`` attributes, with which an element refers to another element."""
 
 from synod.importers.cib.parse.document import Element
 
 
 def resolve(configuration: Element) -> None:
-    """Put the elements that are referred to in the place of those that refer to them."""
+    """Replace each element that has an ``id-ref`` by the element to which it refers."""
     if not any("id-ref" in element.attributes for element in configuration.walk()):
         return
     by_id = {

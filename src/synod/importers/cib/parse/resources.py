@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Resources: templates, meta attributes and their defaults, instances of clones -> what the planner knows.
+"""Converts resources to the planner's types: applies templates and defaults, and creates clone instances.
 
-Source: planner semantics, 9 and 18. Bundles are taken apart by ``bundles``.
+``bundles`` expands the bundles. Source: Pacemaker's complex.c and clone.c.
 """
 
 from collections.abc import Callable, Iterator
@@ -32,7 +32,7 @@ _MULTIPLE: Final = {
 }  # fmt: skip
 
 _ANONYMOUS: Final = ("lsb", "systemd", "service")
-"""Classes whose instances cannot differ."""
+"""Resource classes whose clone instances cannot be told apart."""
 
 _UNSUPPORTED: Final = ("upstart", "nagios")
 
@@ -40,7 +40,7 @@ INSTANCES_MAX: Final = 100_000
 
 
 class Configured:
-    """One resource with its configuration, which the replay of its history needs."""
+    """A resource with its configuration, which is needed to replay its history."""
 
     __slots__ = (
         "element",
@@ -57,7 +57,7 @@ class Configured:
     )  # fmt: skip
 
     def __init__(self, element: Element, facts: Resource, parent: "Configured | None") -> None:
-        """Join a resource and its element."""
+        """Associate a resource with its XML element."""
         self.element = element
         self.facts = facts
         self.parent = parent
@@ -65,10 +65,10 @@ class Configured:
         self.operations: list[Element] = []
         self.parameters: dict[str, dict[str, str]] = {}
         self.timeout_msec = 0
-        """After which time a failure is forgotten."""
+        """The time after which a failure expires; 0 for never."""
         self.reconnect_msec = 0
         self.is_implicit = False
-        """Whether a bundle has made it up, with parameters of its own."""
+        """Whether the resource was generated for a bundle, and so has no configured parameters."""
         self.is_launched_orphan = False
         self.pending = ""
 
@@ -80,7 +80,7 @@ class Configured:
 
     @property
     def top(self) -> "Configured":
-        """The outermost collective around it, not counting a bundle."""
+        """The outermost group or clone that contains the resource, or the resource itself."""
         one = self
         while one.parent is not None and one.parent.facts.kind is not Kind.BUNDLE:
             one = one.parent
@@ -88,7 +88,7 @@ class Configured:
 
     @property
     def is_bundled(self) -> bool:
-        """Whether a bundle is around it."""
+        """Whether the resource is a bundle or part of a bundle."""
         one: Configured | None = self
         while one is not None and one.facts.kind is not Kind.BUNDLE:
             one = one.parent
@@ -99,7 +99,7 @@ class Inventory:
     """All resources, by name."""
 
     def __init__(self, configuration: Element, options: Options, members: Members) -> None:
-        """Read the resources of a configuration."""
+        """Index the resources section. read() builds the resources."""
         self.options = options
         self.members = members
         self.count = 0
@@ -120,7 +120,7 @@ class Inventory:
         self._elements = list(section.children)
 
     def read(self, unfold: "Callable[[Inventory, Configured], None]") -> None:
-        """Build everything; ``unfold`` takes bundles apart."""
+        """Build all resources; ``unfold`` expands a bundle."""
         self.bundles = unfold
         self._find_guests()
         for element in self._elements:
@@ -133,7 +133,7 @@ class Inventory:
         self.tops.sort(key=lambda one: -one.facts.priority)
 
     def _find_guests(self) -> None:
-        """Add the nodes that resources bring along, and the connections that are not written down."""
+        """Add the remote and guest nodes that resources define, and the guests' implicit connections."""
         for element in list(self._elements):
             if is_connection(element):
                 self._add_node(element.id)
@@ -155,7 +155,7 @@ class Inventory:
         self.base = {node.name: node.score for node in self.members.sorted()}
 
     def keep_off(self, node: str) -> None:
-        """Let nothing run on a node but what is put there."""
+        """Ban all resources from a node. The caller then allows the resource that belongs there."""
         self.base = {name: score for name, score in self.base.items() if name != node}
         for one in self.all.values():
             if node in one.facts.table:
@@ -164,7 +164,7 @@ class Inventory:
     def build(
         self, element: Element, parent: Configured | None, number: int | None = None
     ) -> Configured | None:
-        """Build one resource and what is in it; None for what Pacemaker no longer runs."""
+        """Build a resource and its children; return None if it is unsupported by Pacemaker, or empty."""
         element = self._with_template(element)
         if (element.get("class") or "").casefold() in _UNSUPPORTED:
             return None
@@ -255,7 +255,7 @@ class Inventory:
         _read_needs(one, get("requires"), options)
 
     def _read_state(self, one: Configured) -> None:
-        """Read what administrators want of it at the moment."""
+        """Read the settings that administrators change at run time: managed, maintenance, target role."""
         facts, get = one.facts, one.meta.get
         is_maintained = self.options.is_on("maintenance-mode") or is_true(get("maintenance"))
         facts.is_managed = (get("is-managed") is None or is_true(get("is-managed"))) and not is_maintained
@@ -263,7 +263,7 @@ class Inventory:
         facts.next_role = goal(one) or Role.UNKNOWN
 
     def _fill(self, one: Configured, number: int | None) -> bool:
-        """Build members and instances; return whether anything is left."""
+        """Build the members or instances of a resource; return False if a collective remains empty."""
         facts, element = one.facts, one.element
         match facts.kind:
             case Kind.PRIMITIVE:
@@ -300,19 +300,19 @@ class Inventory:
         for number in range(max(facts.instances, 1)):
             if self.add_instance(one, number) is None:
                 return False
-        if one.meta["globally-unique"] == "false":  # a member may have made all the same
+        if one.meta["globally-unique"] == "false":  # a member's class may have made the clone anonymous
             for inner in _inner(facts):
                 inner.is_unique = False
         return True
 
     def reserve(self, element: Element, count: int) -> None:
-        """Refuse to make more instances than anybody has."""
+        """Count new instances; raise ExcessError if the total exceeds INSTANCES_MAX."""
         self.count += count * max(sum(inner.tag == "primitive" for inner in element.walk()), 1)
         if self.count > INSTANCES_MAX:
             raise ExcessError(f"{element.line}: more than {INSTANCES_MAX} instances")
 
     def add_instance(self, clone: Configured, number: int) -> Configured | None:
-        """Add an instance of a clone; beyond the limit it is an orphan."""
+        """Add an instance to a clone. An instance beyond clone-max is an orphan."""
         template = clone.element.first("primitive", "group")
         instance = self.build(template, clone, number) if template is not None else None
         if instance is not None:
@@ -330,7 +330,7 @@ class Inventory:
             facts.is_unique = False
 
     def _launch(self, one: Configured) -> None:
-        """Tie a resource to the container that launches it, and a guest to both."""
+        """Link a resource to the container that launches it, and a remote node to its connection."""
         name = one.meta.get("container")
         launcher = self.all.get(name or "")
         facts = one.facts
@@ -361,7 +361,7 @@ class Inventory:
 
 
 def goal(one: Configured) -> Role | None:
-    """Return the highest role that an administrator allows, None if there is no limit."""
+    """Return the highest role that target-role allows, or None if there is no limit."""
     role = ROLES.get((one.meta.get("target-role") or "").casefold())
     if role is Role.STOPPED or (role is Role.UNPROMOTED and one.top.facts.is_promotable):
         return role
@@ -374,7 +374,7 @@ def _is_unique(meta: dict[str, str]) -> bool:
 
 
 def _read_needs(one: Configured, text: str | None, options: Options) -> None:
-    """Decide what has to be given before the resource may start."""
+    """Set a resource's start requirement from ``requires``, or from the default for its kind."""
     facts, tunables = one.facts, options.tunables
     word = (text or "").casefold()
     if word not in ("nothing", "quorum", "fencing", "unfencing"):

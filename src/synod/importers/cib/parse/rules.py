@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Rules: whether a block of attributes or a location applies, here and now.
+"""Evaluates rules, which decide whether an attribute block or a location applies to a node at a time.
 
-Source: planner semantics, 18. What is missing is different from everything, and equal to nothing.
+If only one operand of a comparison is missing, the operands are unequal. Two missing operands are neither
+equal nor unequal. Source: Pacemaker's rules.c and nvpair.c.
 """
 
 import re
@@ -19,14 +20,14 @@ FALSE = ("false", "off", "no", "n", "0")
 
 
 def is_true(text: str | None, *, default: bool = False) -> bool:
-    """Read a boolean; the default is that of what is none."""
+    """Parse a boolean; return ``default`` if the text is missing or not a boolean."""
     word = (text or "").casefold()
     return word in TRUE or (default and word not in FALSE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
-    """What a rule may ask about."""
+    """The values that a rule can refer to."""
 
     now: datetime
     node: Mapping[str, str] = field(default_factory=dict)
@@ -37,11 +38,11 @@ class Scope:
     operation: str = ""
     interval_msec: int = 0
     match: re.Match[str] | None = None
-    """Of a pattern that has found the resource."""
+    """The match of the rsc-pattern that selected the resource."""
 
 
 def holds(rule: Element, scope: Scope) -> bool:
-    """Return whether a rule applies; one without conditions does."""
+    """Return whether a rule applies. A rule without conditions always applies."""
     conditions = [_holds(condition, scope) for condition in rule.children]
     if not conditions:
         return True
@@ -68,7 +69,7 @@ def _holds(condition: Element, scope: Scope) -> bool:
 
 
 def expand(text: str, match: re.Match[str] | None) -> str:
-    """Replace %0 to %9 by what a pattern has found."""
+    """Replace %0 to %9 by the groups of a pattern match."""
     if match is None or "%" not in text:
         return text
     groups = (match[0], *match.groups())
@@ -154,7 +155,7 @@ def _fits(spec: Element, now: datetime) -> bool:
 
 
 def _add(start: datetime, duration: Element) -> datetime:
-    """Add a duration, months first; a day that the month lacks becomes its last."""
+    """Add a duration, months first. A day beyond the end of the month becomes its last day."""
     amount = {name: read_integer(duration.get(name)) for name in
               ("years", "months", "weeks", "days", "hours", "minutes", "seconds")}  # fmt: skip
     months = start.year * 12 + start.month - 1 + amount["years"] * 12 + amount["months"]
@@ -168,10 +169,10 @@ def _add(start: datetime, duration: Element) -> datetime:
 def read_block(
     parent: Element, tag: str, scope: Scope, into: dict[str, str], *, leading: str = ""
 ) -> dict[str, str]:
-    """Add the attributes of all blocks of one kind that apply; what is there already stays.
+    """Add the attributes of all applicable ``tag`` blocks to ``into``, without overriding existing values.
 
-    Blocks with a higher score come first, then those that are later in the document. ``#default`` takes an
-    attribute back.
+    The block with the id ``leading`` is read first, then blocks by descending score, and among equals those
+    later in the document first. The value ``#default`` removes an attribute.
     """
     blocks = [block for block in parent.children if block.tag == tag]
     blocks.reverse()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What was changed since a resource was started: agent and parameters. It may have to start anew."""
+"""Finds running resources that need a restart because their agent or parameters have changed."""
 
 from synod.importers.cib.parse.document import Element
 from synod.importers.cib.parse.members import states
@@ -10,7 +10,7 @@ from synod.planner.core.facts import Kind, Node
 
 
 def find_changes(cib: Element, inventory: Inventory) -> None:
-    """Mark the resources that have to restart, on nodes on which that can be done."""
+    """Mark the resources that have to restart, on nodes that are usable or in maintenance."""
     by_name: dict[str, list[Configured]] = {}
     for one in inventory.all.values():
         if one.facts.kind is Kind.PRIMITIVE and not one.facts.is_orphan:

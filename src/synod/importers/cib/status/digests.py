@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Digests of parameters: whether a resource was started with those that it has now.
+"""Compares parameter digests, to find out whether a resource was started with its current parameters.
 
-Source: planner semantics, 19. MD5 is Pacemaker's choice; it protects nothing.
+The digests use MD5 because Pacemaker does. They serve no security purpose.
 """
 
 from enum import Enum
@@ -19,17 +19,17 @@ _FENCE_ONLY = ("provides", "stonith-timeout")
 
 
 class Match(Enum):
-    """What a digest says."""
+    """The result of comparing a recorded digest with the current parameters."""
 
     SAME = "same"
     UNKNOWN = "unknown"
     CHANGED = "changed"
     RESTART = "restart"
-    """What has changed can only be changed by a restart."""
+    """A parameter has changed that cannot be applied without a restart."""
 
 
 def check(inventory: Inventory, one: Configured, entry: Entry, node: str) -> Match:
-    """Compare the parameters that an operation had with those that it would have now."""
+    """Compare the recorded parameters of an operation with the parameters that it would get now."""
     if one.is_implicit:
         return Match.SAME
     get = entry.element.get
@@ -49,7 +49,7 @@ def check(inventory: Inventory, one: Configured, entry: Entry, node: str) -> Mat
 
 
 def is_same_but_for_secrets(inventory: Inventory, one: Configured, entry: Entry, node: str) -> bool:
-    """Return whether only such parameters differ as a saved CIB does not show."""
+    """Return whether the parameters differ only in secrets, which a saved CIB may hide."""
     secure = entry.element.get("op-secure-digest")
     if secure is None:
         return False
@@ -70,7 +70,7 @@ def _is_fence_parameter(name: str) -> bool:
 
 
 def digest(parameters: dict[str, str]) -> str:
-    """Return the digest of parameters, by name."""
+    """Return Pacemaker's digest of the parameters, which are sorted by name."""
     words = "".join(
         f' {name}="{escape(value, {chr(34): "&quot;", chr(10): "&#10;", chr(9): "&#9;", chr(13): "&#13;"})}"'
         for name, value in sorted(parameters.items())

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fail counts: how often a resource has failed on a node, as far as that still counts.
+"""Fail counts: how often a resource has failed on a node, ignoring expired failures.
 
-They come from node attributes only, ``fail-count-RESOURCE#OPERATION_INTERVAL``. Source: planner
-semantics, 1.
+The only input is the node attributes ``fail-count-RESOURCE#OPERATION_INTERVAL`` and the matching
+``last-failure`` attributes. Source: Pacemaker's failcounts.c.
 """
 
 import re
@@ -28,14 +28,14 @@ class Failures:
     """Fail counts of all nodes, and those that are to be cleared."""
 
     def __init__(self, histories: Histories, seconds: int) -> None:
-        """Begin; ``seconds`` is the time of the plan."""
+        """``seconds`` is the time of the plan, in seconds since 1970."""
         self._histories = histories
         self._seconds = seconds
         self._counts: dict[str, dict[str, list[tuple[str, int, int]]]] = {}
         self.cleared: dict[tuple[str, str], None] = {}
 
     def _read(self, node: Node) -> dict[str, list[tuple[str, int, int]]]:
-        """Return name without number -> (name, count, last failure)."""
+        """Return a node's counts: name without instance number -> (name, count, time of last failure)."""
         found = self._counts.get(node.name)
         if found is None:
             found = self._counts[node.name] = {}
@@ -52,7 +52,7 @@ class Failures:
     def count(
         self, node: Node, one: Configured, entry: Entry | None = None, *, is_effective: bool = True
     ) -> int:
-        """Return how often a resource has failed on a node; 0 if the last time is long ago."""
+        """Return a resource's fail count on a node; with ``is_effective``, 0 if it has expired."""
         known = self._read(node)
         if not known:
             return 0
@@ -68,7 +68,7 @@ class Failures:
         return 0 if is_effective and is_old else total
 
     def _blocks(self, node: Node, one: Configured, entry: Entry | None) -> bool:
-        """Return whether an operation that failed is configured to block, which is never forgotten."""
+        """Return whether a failed operation has on-fail=block; such a failure never expires."""
         name = one.facts.name
         for operation in one.operations:
             if operation.get("on-fail") != "block":
@@ -87,11 +87,11 @@ class Failures:
         return entry.id == f"{name}_{entry.task}_{entry.interval}" and entry.rc != entry.expected
 
     def clear(self, node: Node, one: Configured) -> None:
-        """Forget the failures of a resource on a node."""
+        """Clear the fail count of a resource on a node."""
         self.cleared[one.facts.id, node.name] = None
 
     def put_down(self, nodes: list[Node], all_of_them: Iterator[Configured]) -> None:
-        """Tell the planner what counts."""
+        """Store the effective fail counts in the primitives' facts, for the planner."""
         nodes = [node for node in nodes if self._read(node)]
         for one in all_of_them if nodes else ():
             if one.facts.children:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Histories of operations: single entries, which of two is newer, and where to find them."""
+"""Operation histories: parses their entries, orders them by age, and indexes them by node and resource."""
 
 from collections.abc import Iterator
 from functools import cmp_to_key
@@ -33,17 +33,17 @@ NO_SECRETS: Final = 11
 TELLING: Final = (
     "monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from", "asyncmon",
 )  # fmt: skip
-"""Operations that say something of a resource's state."""
+"""The operations whose result reveals the state of a resource."""
 
 
 class Entry:
-    """The last time that an operation was done, and what came of it."""
+    """The last execution of an operation, with its result."""
 
     __slots__ = ("call", "changed", "element", "expected", "id", "interval", "key", "node", "rc", "status",
                  "task")  # fmt: skip
 
     def __init__(self, element: Element) -> None:
-        """Read an lrm_rsc_op; what it lacks counts as unknown."""
+        """Parse an lrm_rsc_op element. Missing attributes get values that mean unknown."""
         get = element.get
         self.element = element
         self.id = element.id
@@ -60,23 +60,23 @@ class Entry:
 
     @property
     def is_probe(self) -> bool:
-        """Whether it only looked whether the resource runs."""
+        """Whether the operation is a probe: a single check whether the resource runs."""
         return self.task == "monitor" and not self.interval
 
     @property
     def is_masked(self) -> bool:
-        """Whether a probe failed because the resource cannot run there: it is as good as stopped."""
+        """Whether a probe failed because the resource cannot run on the node, which counts as stopped."""
         return self.is_probe and (self.rc in (NOT_INSTALLED, INVALID) or self.status == MISSING)
 
     @property
     def is_telling(self) -> bool:
-        """Whether it says something of the state, in a way that can be understood."""
+        """Whether the entry is valid and reveals the state of the resource."""
         is_known = PENDING <= self.status <= NO_SECRETS and self.status != CANCELLED
         return bool(self.id) and self.task in TELLING and is_known and 0 <= self.rc <= 255
 
 
 def compare(one: Entry, other: Entry) -> int:
-    """Return a positive number if the first entry is newer, 0 if nobody can tell."""
+    """Return a positive number if ``one`` is newer, a negative number if older, and 0 if unknown."""
     is_same_node = one.node == other.node
     if (is_same_node and one.id == other.id) or (one.call == other.call == -1):
         return 0
@@ -90,7 +90,7 @@ def compare(one: Entry, other: Entry) -> int:
 
 
 def _compare_transitions(one: Entry, other: Entry) -> int:
-    """Compare a pending entry, which has no number of its own yet, with another one."""
+    """Compare two entries by transition, because a pending entry has no call id yet."""
     marks = [_transition(one), _transition(other)]
     if None in marks:
         return 0
@@ -101,7 +101,7 @@ def _compare_transitions(one: Entry, other: Entry) -> int:
 
 
 def _transition(entry: Entry) -> tuple[str, int] | None:
-    """Return the unique id and the number of the transition that asked for an operation."""
+    """Return the UUID and the number of the transition that scheduled an operation."""
     parts = (entry.element.get("transition-magic") or "").partition(";")[2].split(":", 3)
     return (parts[3].casefold(), read_integer(parts[1], -1)) if len(parts) == 4 else None
 
@@ -118,7 +118,7 @@ class Histories:
                 self._all.setdefault((state.get("uname") or "", resource.id), resource)
 
     def entries(self, node: str, resource: str) -> list[Entry]:
-        """Return what a node says of a resource, in document order."""
+        """Return the entries of a resource on a node, in document order."""
         key = (node, resource)
         if key not in self._entries:
             element = self._all.get(key)
@@ -126,7 +126,7 @@ class Histories:
         return self._entries[key]
 
     def find(self, node: str, resource: str, task: str, partner: str = "") -> Entry | None:
-        """Return an operation; of a migration, the one from or to a node."""
+        """Return the first entry of a task. For a migration, ``partner`` selects the other node."""
         side = "migrate_target" if task == "migrate_to" else "migrate_source"
         for entry in self.entries(node, resource):
             if entry.task == task and (not partner or entry.element.get(side) == partner):
@@ -134,7 +134,7 @@ class Histories:
         return None
 
     def is_unknown(self, node: str, resource: str) -> bool:
-        """Return whether a node has said nothing yet."""
+        """Return whether a node has no result for a resource yet."""
         return all(entry.rc == UNKNOWN for entry in self.entries(node, resource))
 
     def has_changed_since(self, node: str, resource: str, entry: Entry) -> bool:
@@ -146,14 +146,14 @@ class Histories:
         )  # fmt: skip
 
     def is_stopped_since(self, node: str, resource: str, entry: Entry) -> bool:
-        """Return whether a monitor found it stopped after an operation."""
+        """Return whether a monitor found the resource stopped after an operation."""
         monitor = self.find(node, resource, "monitor")
         is_down = monitor is not None and monitor.rc == NOT_RUNNING and monitor.status == DONE
         return is_down and monitor is not None and compare(monitor, entry) > 0
 
 
 def resources(state: Element) -> Iterator[Element]:
-    """Yield what a node_state says of each resource."""
+    """Yield the lrm_resource elements of a node_state."""
     for lrm in state.all("lrm"):
         for section in lrm.all("lrm_resources"):
             yield from section.all("lrm_resource")
@@ -169,7 +169,7 @@ def in_turn(element: Element) -> list[Entry]:
 
 
 def current(entries: list[Entry]) -> list[Entry]:
-    """Return the entries since the last start; none if it was stopped after that."""
+    """Return the entries since the last start, or an empty list if the resource was stopped since."""
     start = stop = monitor = role = -1
     for place, entry in enumerate(entries):
         if entry.task == "stop" and entry.status == DONE:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is done about a failure: on-fail, as it is configured for an operation, or by default."""
+"""Determines the reaction to a failed operation, from its on-fail setting or from the defaults."""
 
 from enum import IntEnum
 from typing import Final
@@ -12,7 +12,7 @@ from synod.importers.cib.parse.rules import Scope, is_true, read_block
 
 
 class Handling(IntEnum):
-    """What is done about a failure; of several the highest counts."""
+    """The reaction to a failure. After several failures the highest value applies."""
 
     IGNORE = 0
     DEMOTE = 1
@@ -34,7 +34,7 @@ _WORDS: Final = {
 
 
 def find_operation(one: Configured, task: str, interval: int) -> Element | None:
-    """Return how an operation is configured, disabled ones included."""
+    """Return the configured op element for a task and an interval in milliseconds, even if disabled."""
     for name in (task, "migrate") if task.startswith("migrate_") else (task,):
         for operation in one.operations:
             if operation.get("name") == name and read_msec(operation.get("interval")) == interval:
@@ -43,7 +43,7 @@ def find_operation(one: Configured, task: str, interval: int) -> Element | None:
 
 
 def operation_meta(one: Configured, options: Options, task: str, interval: int) -> dict[str, str]:
-    """Return the meta attributes of an operation: its own, then the defaults."""
+    """Return the meta attributes of an operation, completed by the operation defaults."""
     operation = find_operation(one, task, interval)
     scope = Scope(now=options.now, agent=one.agent, operation=task, interval_msec=interval)
     meta: dict[str, str] = {}
@@ -60,7 +60,7 @@ def operation_meta(one: Configured, options: Options, task: str, interval: int) 
 
 
 def handling(one: Configured, options: Options, task: str, interval: int, *, is_remote: bool) -> Handling:
-    """Return what is done when an operation fails. ``is_remote`` tells whether it connects a remote node."""
+    """Return the reaction to a failed operation; ``is_remote`` marks a remote node's connection."""
     facts, fences = one.facts, options.tunables.fences
     word = _valid(one, task, interval, operation_meta(one, options, task, interval).get("on-fail"))
     resets = is_remote and task != "start" and not (task == "monitor" and not interval)
@@ -79,7 +79,10 @@ def handling(one: Configured, options: Options, task: str, interval: int, *, is_
 
 
 def _valid(one: Configured, task: str, interval: int, word: str | None) -> str:
-    """Return the word if it means something for the operation."""
+    """Return the on-fail value in lower case, or "" if it is not allowed for this operation.
+
+    A demote without a value inherits the value of the promoted role's monitor.
+    """
     word = (word or "").casefold()
     if task == "stop" and word in ("standby", "demote", "stop"):
         return ""

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Replays the histories of all nodes: where each resource runs, in which role, and what that asks for.
+"""Replays the histories of all nodes to find where each resource runs, its role, and any needed recovery.
 
-Decides whose history comes first, and which instance of a clone an entry is about. What a single operation
-means is the business of ``results``. Source: planner semantics, 1.
+This module chooses the order of the nodes, and maps histories to clone instances. ``results`` interprets the
+single operations. Source: Pacemaker's unpack.c.
 """
 
 from synod.importers.cib.parse.connections import is_connection
@@ -19,10 +19,10 @@ from synod.planner.core.scores import read_integer
 
 
 class Replay:
-    """One run through the status section."""
+    """A single replay of the status section."""
 
     def __init__(self, cib: Element, inventory: Inventory) -> None:
-        """Prepare; ``run`` does it."""
+        """Prepare the replay, which run() performs."""
         self.cib = cib
         self.inventory = inventory
         self.members: Members = inventory.members
@@ -33,7 +33,7 @@ class Replay:
         self._containers: list[Resource] = []
 
     def run(self) -> None:
-        """Read the states of all nodes, then their histories; of guests once their connection is known."""
+        """Read all node states, then the histories. A remote or guest node follows its connection."""
         for state in states(self.cib):
             self.members.read_state(state)
         while self._pass(is_last=False):
@@ -70,7 +70,7 @@ class Replay:
         return has_changed
 
     def _is_due(self, node: Node) -> bool:
-        """Return whether a node's history can be read already, and counts at all."""
+        """Return whether a node's history is relevant and can be read in this pass."""
         tunables = self.inventory.options.tunables
         if not node.is_remote:
             return tunables.fences or tunables.locks or node.is_online
@@ -126,10 +126,10 @@ class Replay:
         if since and not (limit and options.seconds > since + limit):
             one.facts.lock = node.name
 
-    # Which resource
+    # Mapping histories to resources
 
     def _find(self, node: Node, name: str) -> Configured | None:
-        """Find what a history is about; of an anonymous clone, an instance that fits."""
+        """Return the resource to which a history belongs; for an anonymous clone, a suitable instance."""
         everything = self.inventory.all
         one = everything.get(name)
         if one is None:
@@ -180,7 +180,7 @@ class Replay:
         return self.inventory.all[found.id] if found is not None else None
 
     def _orphan(self, element: Element) -> Configured:
-        """Add a resource that is in a history only: it is stopped, unless an option says otherwise."""
+        """Add a resource that is only in a history. It is stopped unless stop-removed-resources is off."""
         inventory = self.inventory
         attributes = {name: value for name, value in element.attributes.items() if name != "container"}
         one = inventory.build(Element("primitive", attributes, None, element.line), None)
@@ -198,10 +198,10 @@ class Replay:
             one.facts.is_managed = False
         return one
 
-    # What it comes to
+    # Consequences of a history
 
     def _conclude(self, state: State) -> None:
-        """Say what the history of a resource on a node means for both."""
+        """Update a resource and a node after their history was replayed."""
         one, node, facts = state.one, state.node, state.one.facts
         is_active = facts.role > Role.STOPPED
         if facts.role is not Role.UNKNOWN:
@@ -215,7 +215,7 @@ class Replay:
         self._handle(one, node, on_fail, is_active=is_active)
         remote = self.members.nodes.get(facts.id) if facts.is_connection and facts.is_failed else None
         if remote is not None and remote.is_unclean:
-            remote.is_seen = True  # a new connection does not prove that it is well
+            remote.is_seen = True  # a new connection does not prove that the node is healthy
         if is_active:
             add_running(self.inventory, one, node)
             if on_fail is not Handling.IGNORE:
@@ -229,14 +229,14 @@ class Replay:
             facts.role = Role.STARTED
 
     def _lose(self, node: Node, one: Configured) -> None:
-        """Fence a node that is gone with something on it."""
+        """Schedule fencing for an offline node that has an active resource."""
         if node.launcher:
             one.facts.is_failed = one.facts.must_stop = True
             condemn(self.inventory, node)
         elif self.inventory.options.tunables.fences:
             connection = self.inventory.all.get(node.connection)
             if connection is not None and not connection.facts.is_failed:
-                node.is_seen = False  # the fencing is called off if the connection can be had elsewhere
+                node.is_seen = False  # fencing is cancelled if another node can reconnect
             condemn(self.inventory, node)
 
     def _handle(self, one: Configured, node: Node, on_fail: Handling, *, is_active: bool) -> None:
@@ -261,7 +261,7 @@ class Replay:
                 self._reset_remote(one, node, is_active=is_active)
 
     def _restart(self, one: Configured, node: Node, on_fail: Handling, *, is_active: bool) -> None:
-        """Have a resource stopped before it starts again; or the container that it is in."""
+        """Schedule a stop of a resource, or of its container, so that it is restarted."""
         facts = one.facts
         if is_active or on_fail > Handling.RESTART:
             facts.is_failed = facts.must_stop = True
@@ -290,7 +290,7 @@ def _leaves(facts: Resource) -> list[Resource]:
 
 
 def _places(facts: Resource) -> list[str]:
-    """List the nodes on which something runs, or is about to."""
+    """List the nodes on which any primitive of a resource is active or has a pending operation."""
     found: dict[str, None] = {}
     for leaf in _leaves(facts):
         found.update(dict.fromkeys(leaf.active))

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What one operation says of a resource on a node: its role, or a failure and what follows from that.
+"""Interprets the result of a single operation: the resource's role, or a failure and its consequences.
 
-Source: planner semantics, 1.
+Source: Pacemaker's unpack.c.
 """
 
 from dataclasses import dataclass
@@ -39,7 +39,7 @@ _HARD_CODES = (2, 4, 5)
 
 @dataclass(slots=True, kw_only=True)
 class State:
-    """What is known so far of one resource on one node."""
+    """The replay state of a resource on a node."""
 
     one: Configured
     node: Node
@@ -48,16 +48,16 @@ class State:
 
 
 class Results:
-    """Reads operations, one after the other."""
+    """Applies operation results, oldest first."""
 
     def __init__(self, inventory: Inventory, histories: Histories, failures: Failures) -> None:
-        """Share what the replay knows."""
+        """Use the replay's inventory, histories and fail counts."""
         self.inventory = inventory
         self.histories = histories
         self.failures = failures
 
     def read(self, state: State, entry: Entry) -> None:
-        """Take one operation into account."""
+        """Apply an operation's result to ``state`` and to the resource."""
         if not entry.is_telling:
             return
         one, facts, node = state.one, state.one.facts, state.node
@@ -79,7 +79,7 @@ class Results:
             self._fail(state, entry)
 
     def _is_expired(self, state: State, entry: Entry) -> bool:
-        """Return whether a failure is so old that it is forgotten."""
+        """Return whether an entry has passed the failure timeout; clear the fail count if that is due."""
         one, node, failures = state.one, state.node, self.failures
         if entry.status == MISSING:
             return False
@@ -102,7 +102,7 @@ class Results:
         return is_expired and not (entry.is_probe and entry.rc in (OK, NOT_RUNNING, PROMOTED, *DEGRADED))
 
     def _is_kept(self, one: Configured, entry: Entry) -> bool:
-        """Return whether a failed connection counts until its node was fenced."""
+        """Return whether a connection's failure must not expire before its node has been fenced."""
         remote = self.inventory.members.nodes.get(one.facts.id)
         fences = self.inventory.options.tunables.fences
         is_monitor = entry.task == "monitor" and entry.interval > 0
@@ -120,7 +120,7 @@ class Results:
         return not entry.interval or (state.node.is_online and not state.node.is_unclean)
 
     def _remap(self, state: State, entry: Entry, *, is_expired: bool, is_masked: bool) -> None:
-        """Decide from what came out and what was expected whether it was a success."""
+        """Set an entry's status by comparing its exit code with the expected exit code."""
         facts = state.one.facts
         entry.rc = DEGRADED.get(entry.rc, entry.rc)
         if is_masked:
@@ -161,7 +161,7 @@ class Results:
     # Success
 
     def _succeed(self, state: State, entry: Entry, rc: int, *, is_masked: bool) -> None:
-        """Set the role that follows from a success, or from what counts as one."""
+        """Set the role that follows from a successful operation, or from an ignored failure."""
         facts, task = state.one.facts, entry.task
         forgives = False
         if rc == NOT_INSTALLED or is_masked:
@@ -188,11 +188,11 @@ class Results:
             facts.next_role = Role.UNKNOWN
 
     def _pend(self, state: State, entry: Entry) -> None:
-        """Take an operation into account that nobody has seen the end of."""
+        """Apply an operation that is still pending."""
         one, last = state.one, state.last_failure
         is_same = last is not None and (last.task, last.interval) == (entry.task, entry.interval)
         if is_same and last is not None and last.changed >= entry.changed >= 0:
-            return  # it has ended, badly
+            return  # the operation has already failed
         if entry.task == "start":
             one.facts.is_start_pending = True
             _activate(one, is_forced=True)
@@ -238,7 +238,7 @@ class Results:
             ban(self.inventory, banned)
 
     def _record(self, state: State, entry: Entry, wanted: Handling) -> None:
-        """Note a failure and the role in which it leaves the resource."""
+        """Record a failure, and the role in which it leaves the resource."""
         one, facts, node = state.one, state.one.facts, state.node
         state.last_failure = entry
         state.on_fail = max(state.on_fail, wanted)
@@ -274,7 +274,7 @@ class Results:
     # Live migration
 
     def _leave(self, state: State, entry: Entry) -> None:
-        """Read the first half of a migration, which succeeded."""
+        """Apply a successful migrate_to, which is the first half of a live migration."""
         facts, histories, nodes = state.one.facts, self.histories, self.inventory.members
         source, target = (entry.element.get(name) for name in ("migrate_source", "migrate_target"))
         if source is None or target is None or source.casefold() != state.node.name.casefold():
@@ -310,7 +310,7 @@ class Results:
             facts.is_migratable = False
 
     def _is_over(self, node: str, name: str, leave: Entry | None, arrival: Entry | None) -> bool:
-        """Return whether something newer than a migration is known of a node."""
+        """Return whether a node has a result for the resource that is newer than the migration."""
         entry = arrival or leave
         if entry is None:
             return False
@@ -356,6 +356,6 @@ class Results:
 
 
 def _activate(one: Configured, *, is_forced: bool = False) -> None:
-    """Take a resource for active, if it is not known to be more."""
+    """Set a resource's role to the lowest active role, unless it is already active and not forced."""
     if is_forced or one.facts.role < Role.STARTED:
         one.facts.role = Role.UNPROMOTED if one.top.facts.is_promotable else Role.STARTED

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Small consequences of a history: where a resource runs, which node is lost, which is ruled out."""
+"""Helpers of the replay: record where a resource runs, ban nodes, and mark nodes for fencing."""
 
 from synod.importers.cib.parse.resources import Configured, Inventory
 from synod.model.attributes import INFINITY
@@ -8,7 +8,7 @@ from synod.planner.core.scores import add
 
 
 def ban(inventory: Inventory, facts: Resource, node: str = "") -> None:
-    """Rule out a node, or all, for a resource and what is in it."""
+    """Ban a resource and its children from a node, or by default from all nodes."""
     for child in facts.children:
         ban(inventory, child, node)
     nodes = [node] if node else [row.name for row in inventory.members.sorted()]
@@ -16,7 +16,7 @@ def ban(inventory: Inventory, facts: Resource, node: str = "") -> None:
 
 
 def condemn(inventory: Inventory, node: Node) -> None:
-    """Say that a node has to be fenced; of a guest, that its container has to start anew."""
+    """Mark a node for fencing. A guest node is fenced by restarting its container."""
     if node.launcher:
         launcher = inventory.all[node.launcher].facts
         if not launcher.is_failed and launcher.is_managed:
@@ -34,7 +34,7 @@ def condemn(inventory: Inventory, node: Node) -> None:
 
 
 def can_fence(inventory: Inventory, node: Node) -> bool:
-    """Return whether a node could be fenced, for all that is known so far."""
+    """Return whether a node can be fenced, according to the state replayed so far."""
     tunables = inventory.options.tunables
     if node.launcher:
         hosts = [inventory.members.nodes[name] for name in inventory.all[node.launcher].facts.active]
@@ -67,7 +67,7 @@ def look_at_remote(inventory: Inventory, node: Node) -> None:
 
 
 def add_running(inventory: Inventory, one: Configured, node: Node) -> None:
-    """Note that a resource runs on a node, and so does what is around it."""
+    """Record that a resource and its parents are active on a node, and apply multiple-active."""
     facts, parent = one.facts, one.parent
     if node.name in facts.active:
         return

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A CIB -> annotated drop-ins, commands for the rest, and a list of all that has no counterpart.
+"""Translates a CIB to annotated drop-ins, synodctl commands, and a list of untranslated features.
 
-Decides which unit stands for a resource, and which key for a feature. Whatever is not translated is reported
-with its line: elements are ticked off as they are used, and what is left at the end was dropped.
+This module chooses the unit for each resource and the key for each feature. Each translated element is
+marked as used. The elements that are still unmarked at the end are reported as dropped, with their line.
 """
 
 import re
@@ -24,10 +24,10 @@ from synod.planner.core.scores import read_score
 
 _FAILURES_MAX: Final = 1000
 _KEPT: Final = ("shutdown-lock", "shutdown-lock-limit", "maintenance-mode")
-"""Options of the cluster that became keys of units, or a command."""
+"""Cluster options that are translated to keys of units, or to a command."""
 _QUORUM: Final = "no-quorum-policy"
 _POLICIES: Final = ("freeze", "stop")
-"""Those that OnQuorumLoss= has as well."""
+"""The values of no-quorum-policy that OnQuorumLoss= also has."""
 
 
 def translate(loaded: Loaded) -> Translation:
@@ -38,7 +38,10 @@ def translate(loaded: Loaded) -> Translation:
 
 
 def unit_of(inventory: Inventory, one: Configured) -> tuple[str, str]:
-    """Return the unit for a primitive and, if somebody has to make that, a hint."""
+    """Return the unit that replaces a primitive, and a hint if the administrator has to provide it.
+
+    The unit is "" if the agent's name is not a valid unit name.
+    """
     kind, provider, agent = (word or "" for word in one.agent)
     parameters = inventory.parameters(one, "")
     if kind in ("systemd", "service", "lsb"):
@@ -66,10 +69,10 @@ class _Translator:
         self.inventory = loaded.inventory
         self.result = Translation()
         self.counts_room = loaded.options.tunables.strategy is not Strategy.DEFAULT
-        """Whether utilization means anything."""
+        """Whether the placement strategy takes utilization into account."""
 
     def run(self) -> None:
-        """Translate resources, then what they have to do with each other, then nodes."""
+        """Translate the resources, then the constraints, then the cluster options and nodes."""
         for facts in self.loaded.cluster.resources:
             if not facts.is_orphan:
                 self._name(facts)
@@ -99,7 +102,7 @@ class _Translator:
                 yield one
 
     def _name(self, facts: Resource) -> list[str]:
-        """Find the units of a resource, and tie the members of groups together."""
+        """Create and return the units of a resource, with the dependencies between group members."""
         one = self.inventory.all[facts.id]
         if facts.kind is Kind.BUNDLE:
             self.result.drop_all(
@@ -107,7 +110,7 @@ class _Translator:
             )
             return []
         if not one.element.line:
-            return []  # made for a guest, whose attributes are reported where they are
+            return []  # a guest's implicit connection; its attributes are reported elsewhere
         if facts.kind is Kind.PRIMITIVE:
             if facts.is_device or facts.is_connection:
                 hint = (
@@ -139,7 +142,7 @@ class _Translator:
         return found
 
     def _promote(self, one: Configured, child: Resource, unit: str) -> None:
-        """Let a second unit stand for the promoted role: it runs where the first one does."""
+        """Add a second unit that represents the promoted role, colocated with the first unit."""
         facts, say = one.facts, self.result.say
         primary = f"{unit.rpartition('.')[0].replace('@', '-')}-primary.service"
         self.result.primaries |= dict.fromkeys((facts.id, child.id, child.name), primary)
@@ -160,7 +163,7 @@ class _Translator:
         if group.is_colocated:
             self.result.say(then, "ColocateWith", first)
 
-    # What a resource says of itself
+    # Settings of a single resource
 
     def _describe(self, one: Configured) -> None:
         unit, facts, clone = self.result.names[one.facts.id][0], one.facts, one.top
@@ -174,7 +177,7 @@ class _Translator:
         self._react(unit, one)
         if 0 < facts.threshold <= _FAILURES_MAX and "OnUnitFailure" not in self.result.units[unit]:
             say(unit, "FailureLimit", str(facts.threshold))
-        if "ColocateWith" in self.result.units[unit]:  # with the member before it in a group
+        if "ColocateWith" in self.result.units[unit]:  # so far, only a group can have set this key
             self.result.influence[unit] = {facts.is_critical: one.element}
         self._measure(unit, facts)
         if one.timeout_msec >= 1000:
@@ -217,7 +220,7 @@ class _Translator:
                 self.result.say(unit, "Uses", f"{name}:{amount}")
 
     def _fail_back(self, unit: str) -> None:
-        """Let a unit go back to a node as Pacemaker does: if it likes it by more than its stickiness."""
+        """Set Failback=yes if a preference exceeds the stickiness, since Pacemaker then fails back."""
         keys = self.result.units[unit]
         affinities = [read_score(term.rpartition(":")[2]) for term in keys.get("Prefer", ())]
         stickiness = read_score(keys.get("Stickiness", ["0"])[0])
@@ -225,7 +228,7 @@ class _Translator:
             self.result.say(unit, "Failback", "yes")
 
     def _pull(self, unit: str) -> None:
-        """Let a unit move those that it goes with, or not; here it is the same for all of them."""
+        """Set Influence=. Synod has one value for a unit, where Pacemaker has one for each colocation."""
         said = self.result.influence.get(unit, {})
         if False in said and True in said:
             what, hint = f"influence of {unit}", "Influence= applies to all colocations of the unit"
@@ -234,7 +237,7 @@ class _Translator:
             self.result.say(unit, "Influence", "no")
 
     def _tick_meta(self, one: Configured) -> None:
-        """Tick off the attributes that became keys."""
+        """Mark the attributes that were translated to keys as used."""
         translated = {
             "priority", "resource-stickiness", "migration-threshold", "failure-timeout", "clone-max",
             "clone-min", "target-role", "ordered", "collocated", "is-managed", "maintenance",
@@ -266,7 +269,7 @@ class _Translator:
     # Cluster and nodes
 
     def _describe_cluster(self) -> None:
-        """Say what the cluster's properties are; where no capacities count there is no Uses= either."""
+        """Translate the cluster properties. The default strategy ignores capacities and gets no Uses=."""
         section = self.loaded.configuration.first("crm_config")
         for pair in section.walk() if section is not None else ():
             value = (pair.get("value") or "").casefold()
@@ -302,10 +305,10 @@ class _Translator:
 
 
 def _is_default(name: str | None, value: str) -> bool:
-    """Return whether an attribute says what is so anyway."""
+    """Return whether an attribute's value matches Synod's behaviour, and so needs no translation."""
     defaults = {
         "is-managed": True, "maintenance": False, "allow-migrate": False, "notify": False,
         "globally-unique": False, "interleave": True, "promotable": False,
-        "clone-node-max": True, "promoted-node-max": True, "master-node-max": True,  # which is 1
+        "clone-node-max": True, "promoted-node-max": True, "master-node-max": True,  # "1" parses as true
     }  # fmt: skip
     return name in defaults and is_true(value) is defaults[name]

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What on-fail and shutdown-lock say as OnUnitFailure=, OnStopFailure= and OnNodeShutdown=.
+"""Translates on-fail and shutdown-lock to OnUnitFailure=, OnStopFailure= and OnNodeShutdown=.
 
-A unit has one answer to all its failures: that of its monitors, of several the one that counts in Pacemaker,
-or that of its start where nothing watches it. What other operations say beside that is lost.
+A unit has a single reaction to all failures. It is taken from the resource's recurring monitors, using
+Pacemaker's precedence if they differ, or from the start operation if there is no such monitor. Differing
+values of other operations are reported as dropped.
 """
 
 from collections.abc import Iterator
@@ -20,16 +21,16 @@ _REACTIONS: Final = {
     Handling.RESTART: Reaction.RECOVER, Handling.STOP: Reaction.STOP, Handling.IGNORE: Reaction.IGNORE,
     Handling.BLOCK: Reaction.IGNORE,
 }  # fmt: skip
-"""Nothing is done to a resource that is blocked, and nothing about a failure that is ignored."""
+"""Both block and ignore become ignore, because in both cases Pacemaker attempts no recovery."""
 _GENERAL: Final = ("restart", "stop", "ignore", "nothing", "block")
-"""Words that have a counterpart where they are the default of all operations."""
+"""The on-fail values that can be translated when they are set in the operation defaults."""
 
 _WAIT_SEC_MAX: Final = 7 * 86400
-"""The longest time of OnNodeShutdown=; beyond it is for ever."""
+"""The longest time that OnNodeShutdown= accepts. A longer limit becomes an unlimited wait."""
 
 
 def keys(one: Configured, options: Options) -> Iterator[tuple[str, str]]:
-    """Yield the keys that say otherwise than their defaults."""
+    """Yield the keys and values that differ from Synod's defaults."""
     reaction = _REACTIONS.get(_about_failures(one, options), Reaction.RECOVER)
     if reaction is not Reaction.RECOVER:
         yield "OnUnitFailure", reaction
@@ -41,7 +42,7 @@ def keys(one: Configured, options: Options) -> Iterator[tuple[str, str]]:
 
 
 def losses(one: Configured, options: Options) -> Iterator[tuple[Element, str]]:
-    """Yield the operations whose on-fail has no counterpart, and what it is."""
+    """Yield the operations whose on-fail cannot be translated, each with its value."""
     for operation in one.operations:
         word = operation.get("on-fail")
         if word and not _is_kept(one, options, operation):
@@ -49,7 +50,7 @@ def losses(one: Configured, options: Options) -> Iterator[tuple[Element, str]]:
 
 
 def sources(one: Configured, options: Options) -> Iterator[Element]:
-    """Yield the attributes that say so, beside those of the operations themselves."""
+    """Yield the on-fail nvpair elements that were translated, in operations and their defaults."""
     for owner in (options.operation_defaults, *one.operations):
         is_general = owner is options.operation_defaults
         for pair in (pair for block in owner.all("meta_attributes") for pair in block.all("nvpair")):
@@ -59,7 +60,7 @@ def sources(one: Configured, options: Options) -> Iterator[Element]:
 
 
 def _is_kept(one: Configured, options: Options, operation: Element) -> bool:
-    """Whether the keys say what is done when an operation fails."""
+    """Whether the generated keys preserve the reaction to a failure of this operation."""
     task, common = operation.get("name"), _about_failures(one, options)
     found = handling(one, options, task or "", read_msec(operation.get("interval")), is_remote=False)
     if task == "stop":
@@ -77,6 +78,6 @@ def _about_failures(one: Configured, options: Options) -> Handling:
 
 
 def _watches(operation: Element) -> bool:
-    """Whether an operation watches the resource, and not only a role that is a unit of its own here."""
+    """Whether an operation is a monitor, except for the promoted role, which is a separate unit."""
     role = (operation.get("role") or "").casefold()
     return operation.get("name") == "monitor" and role not in ("master", "promoted")

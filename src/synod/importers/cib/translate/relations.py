@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Constraints as keys: where resources go, what they have to do with each other, which tickets they need.
+"""Translates location, colocation, order and ticket constraints to keys of [X-Synod].
 
-What is said of the promoted role of a resource goes to the unit that stands for it.
+A constraint on the promoted role of a resource applies to the unit that represents that role.
 """
 
 from typing import Final
@@ -22,11 +22,11 @@ _SIGNS: Final = {
     "gt": Operator.GREATER, "gte": Operator.AT_LEAST,
 }  # fmt: skip
 _STARTS: Final = {"start": Role.UNKNOWN, "promote": Role.PROMOTED}
-"""Actions that come first or after others, and the role in which a resource is then."""
+"""The actions whose order can be translated -> the role of the unit that performs them."""
 
 
 def relate(loaded: Loaded, element: Element, result: Translation) -> None:
-    """Translate one constraint; what has no counterpart is not ticked off."""
+    """Translate a constraint. An untranslatable constraint is left unmarked, so that it is reported."""
     match element.tag:
         case "rsc_location":
             _locate(element, result)
@@ -45,7 +45,7 @@ def relate(loaded: Loaded, element: Element, result: Translation) -> None:
 
 
 def _locate(element: Element, result: Translation) -> None:
-    """Translate points for a node, and for an attribute that has a value."""
+    """Translate a location's node score, or its rules on node attributes, to Prefer=."""
     node, score, rules = element.get("node"), element.get("score"), element.all("rule")
     resource, terms = element.get("rsc") or "", list[tuple[str, str, int]]()
     if node is not None and score is not None and is_node_name(node):
@@ -66,7 +66,7 @@ def _locate(element: Element, result: Translation) -> None:
 
 
 def _units(result: Translation, resource: str, word: str) -> list[str]:
-    """Return the units of a resource in a role; none for the roles that have no unit of their own."""
+    """Return the units of a resource in a role; empty for a role that has no unit of its own."""
     role = ROLES.get(word.casefold(), Role.UNKNOWN)
     if role in (Role.UNKNOWN, Role.STARTED):
         return result.of(resource)
@@ -78,7 +78,7 @@ def _colocate(element: Element, pair: Pair, result: Translation) -> None:
     theirs = result.of(pair.primary, pair.primary_role)
     if not ours or not theirs or pair.attribute:
         return
-    if abs(pair.score) < INFINITY:  # which a group as a primary leaves to its first member
+    if abs(pair.score) < INFINITY:  # an optional colocation with a group refers to its first member
         key = "PreferWith" if pair.score > 0 else "PreferApart"
         result.say(ours[0], key, f"{theirs[0]}:{abs(pair.score)}")
     else:
@@ -91,7 +91,7 @@ def _colocate(element: Element, pair: Pair, result: Translation) -> None:
 def _order(
     element: Element, order: Order | Gate, first: str, then: str, result: Translation, *, count: int = 1
 ) -> None:
-    """Translate an order; of a clone as many instances have to be up as ``count`` says."""
+    """Translate an order. ``count`` is the number of instances of ``first`` that have to be up."""
     if order.first_action not in _STARTS or order.then_action not in _STARTS or order.rules & ONE_WAY:
         return
     firsts = result.of(first, _STARTS[order.first_action])

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Tickets of a Pacemaker configuration as Ticket= and LossPolicy=, and their state as commands."""
+"""Translates ticket constraints to Ticket= and LossPolicy=, and the state of tickets to commands."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from synod.model.commands import TicketVerb
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Needed:
-    """A ticket, the units that need it, and what is done when it is revoked."""
+    """A ticket, the units that need it, and the loss policy that applies when it is revoked."""
 
     ticket: str
     units: tuple[str, ...]
@@ -20,21 +20,21 @@ class Needed:
 
 
 def read(constraints: Constraints, element: Element, units: Mapping[str, list[str]]) -> Needed | None:
-    """Read a constraint; None when it has no counterpart, as where only a role needs the ticket."""
+    """Read a ticket constraint; return None if it cannot be translated, as when it names a role."""
     ticket, users = element.get("ticket") or "", constraints.users(element)
     found = dict.fromkeys(unit for name, _ in users for unit in units.get(name, ()))
     is_of_a_role = any((role or "started").casefold() != "started" for _, role in users)
     if not found or is_of_a_role or not is_ticket_name(ticket):
         return None
     policy = (element.get("loss-policy") or "stop").casefold()
-    # What has no role is stopped by "demote" as well.
+    # For a resource without roles, "demote" means stop.
     return Needed(ticket=ticket, units=tuple(found), policy="stop" if policy == "demote" else policy)
 
 
 def require(keys: dict[str, list[str]], needed: Needed) -> str:
-    """Add a ticket to the keys of a unit; return what policy is lost.
+    """Add a ticket to a unit's keys; return the loss-policy that could not be kept, or "".
 
-    A unit has one policy for all its tickets: the one that stops it, if they differ.
+    A unit has a single policy for all its tickets. If the policies differ, the unit is stopped.
     """
     had_ticket, policy = "Ticket" in keys, keys.get("LossPolicy", ["stop"])[0]
     keys.setdefault("Ticket", []).append(needed.ticket)
@@ -48,7 +48,7 @@ def require(keys: dict[str, list[str]], needed: Needed) -> str:
 
 
 def commands(constraints: Constraints) -> Iterator[str]:
-    """Yield what gives the tickets the state that they have; on standby first, so that nothing starts."""
+    """Yield the commands that recreate the tickets' states. Standby comes first, so that no unit starts."""
     for name, (is_granted, is_standby) in constraints.granted.items():
         for verb, is_so in (TicketVerb.STANDBY, is_standby), (TicketVerb.GRANT, is_granted):
             if is_so and is_ticket_name(name):

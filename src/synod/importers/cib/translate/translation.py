@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a CIB becomes: units with their keys, commands, what is lost, and which elements were used."""
+"""The result of translating a CIB: units with their keys, commands, and dropped features."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -11,44 +11,44 @@ from synod.planner.core.facts import Role
 
 @dataclass(slots=True, kw_only=True)
 class Translation:
-    """The result, and how resources and elements went into it."""
+    """The result of a translation, and its bookkeeping of resources and elements."""
 
     units: dict[str, dict[str, list[str]]] = field(default_factory=dict)
     """Unit -> key of [X-Synod] -> values."""
     commands: list[str] = field(default_factory=list)
     dropped: list[Dropped] = field(default_factory=list)
     names: dict[str, list[str]] = field(default_factory=dict)
-    """Resource -> its units; of groups and clones, those of their members."""
+    """Resource -> its units. A group or clone maps to the units of its members."""
     primaries: dict[str, str] = field(default_factory=dict)
-    """Resource that can be promoted -> the unit that stands for its promoted role."""
+    """Promotable resource -> the unit that represents its promoted role."""
     used: set[int] = field(default_factory=set)
-    """Elements that were translated, by identity."""
+    """The id() of each element that was translated or already reported."""
     influence: dict[str, dict[bool, Element]] = field(default_factory=dict)
-    """Unit -> whether it has a say in where those are that it goes with, and what says so."""
+    """Unit -> each influence value of its colocations -> an element that sets this value."""
 
     def say(self, unit: str, key: str, value: str) -> None:
-        """Add a value to a key, once."""
+        """Add a value to a key of a unit, unless the key already has that value."""
         values = self.units.setdefault(unit, {}).setdefault(key, [])
         if value not in values:
             values.append(value)
 
     def of(self, resource: str, role: Role = Role.UNKNOWN) -> list[str]:
-        """Return the units of a resource, or the one that stands for its promoted role."""
+        """Return the units of a resource, or the unit that represents its promoted role."""
         if role is Role.PROMOTED:
             return [self.primaries[resource]] if resource in self.primaries else []
         return self.names.get(resource, [])
 
     def tick(self, *elements: Element) -> None:
-        """Tick off what was translated."""
+        """Mark elements as used, so that they are not reported as dropped."""
         self.used.update(map(id, elements))
 
     def drop(self, element: Element, what: str, hint: str = "") -> None:
-        """Report a feature without a counterpart."""
+        """Report a feature that cannot be translated."""
         self.tick(element)
         self.dropped.append(Dropped(line=element.line, what=what, hint=hint))
 
     def drop_all(self, element: Element, what: str, hint: str) -> None:
-        """Report an element with all that is in it as one loss."""
+        """Report an element and all its descendants as a single dropped feature."""
         self.tick(*element.walk())
         self.dropped.append(Dropped(line=element.line, what=what, hint=hint))
 

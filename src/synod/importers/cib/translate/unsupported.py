@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What of a CIB has no counterpart here: found by looking for what was not used."""
+"""Finds the features of a CIB that were not translated, by looking for unused elements."""
 
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ _COUNTED: Final = (
     "nvpair", "op", "rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket", "fencing-level", "alert",
     "acl_role",
 )  # fmt: skip
-"""Elements that say something of their own."""
+"""The elements that configure a feature, as opposed to containers of other elements."""
 _SHOWN: Final = {
     "op": "operation", "rsc_location": "location", "rsc_colocation": "colocation", "rsc_order": "order",
     "rsc_ticket": "ticket", "fencing-level": "fencing level", "acl_role": "access rule",
@@ -22,16 +22,16 @@ _OWNERS: Final = {
     "op_defaults": "defaults of operations",
 }  # fmt: skip
 _HARMLESS: Final = ("cluster", "defaults of resources", "defaults of operations")
-"""Whose values can be shown: parameters of agents may be passwords."""
+"""The sections whose values may be printed. Parameters of agents may be passwords."""
 _INFORMATIVE: Final = (
     "dc-version", "cluster-infrastructure", "cluster-name", "have-watchdog", "last-lrm-refresh",
 )  # fmt: skip
-"""Properties that configure nothing."""
+"""Cluster properties that are only informational."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dropped:
-    """One feature without a counterpart."""
+    """A feature that was not translated, with its line in the CIB."""
 
     line: int
     what: str
@@ -39,7 +39,7 @@ class Dropped:
 
 
 def leftovers(configuration: Element, used: Container[int]) -> Iterator[Dropped]:
-    """Yield what nothing was made of; elements that were used are known by identity."""
+    """Yield the features whose elements were not used; ``used`` holds the id() of the used elements."""
     for element, owner in _owned(configuration, ""):
         if element.tag in _COUNTED and id(element) not in used:
             name = element.get("name") or element.id
@@ -53,7 +53,7 @@ def leftovers(configuration: Element, used: Container[int]) -> Iterator[Dropped]
 
 
 def _owned(element: Element, owner: str) -> Iterator[tuple[Element, str]]:
-    """Yield all elements with the resource, node or section that they are about."""
+    """Yield all descendants, each with the name of the resource, node or section that owns it."""
     if element.tag in _OWNERS:
         owner = _OWNERS[element.tag] or element.get("uname") or element.id
     for child in element.children:
