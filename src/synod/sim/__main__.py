@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""python -m synod.sim SEED [FAULTS]: replay one fuzz run over whole machines and print what happened."""
+"""python -m synod.sim SEED [FAULTS]: replay a fuzz run of a whole cluster and print its events."""
 
 import sys
 

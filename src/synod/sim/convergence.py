@@ -23,7 +23,7 @@ from synod.sim.core.violation import StuckError, ViolationError
 from synod.sim.world import World
 
 CONVERGENCE_USEC: Final = 600 * USEC_PER_SEC
-"""Waits that may follow from each other: five units, each of which waits for one that never comes."""
+"""Long enough for consecutive timeouts: five units, each waiting for a provider that never comes up."""
 POLL_USEC: Final = 500 * USEC_PER_MSEC
 
 
@@ -67,7 +67,7 @@ def bring_up_nodes(world: World) -> None:
 
 
 def resolve_conflicts(world: World, state: ClusterState, row: Row) -> None:
-    """Stop the copies that are too many, as the alarm of a conflict says."""
+    """Stop the surplus pre-existing instances, as the alarm about a conflict recommends."""
     most = adoption.limit(row, state.nodes, state.specs)
     if most is not None and row.found and adoption.conflict(row, state.nodes, state.specs):
         for name in sorted(row.found)[max(0, most - len(row.counted)) :]:
@@ -76,7 +76,7 @@ def resolve_conflicts(world: World, state: ClusterState, row: Row) -> None:
 
 
 def converge(world: World, *, rest_usec: int) -> None:
-    """Require that every unit comes to where it is wanted, and stays there for a while.
+    """Require that every unit reaches its desired state and keeps it for ``rest_usec``, else StuckError.
 
     An operation still in flight may disturb the cluster once more, such as a fence device's late success.
     """
@@ -92,7 +92,7 @@ def converge(world: World, *, rest_usec: int) -> None:
 
 
 def agree(world: World) -> None:
-    """Require that every node knows what the committed entries say, applied from the first one (I5)."""
+    """Require that every node's state equals a replay of all committed entries (I5)."""
     state = world.log.replay()
     for machine in world.machines.values():
         if machine.agent is not None and machine.agent.node.state != state:
@@ -124,7 +124,7 @@ def divergence(world: World) -> list[str]:
 
 
 def _needs_watchdog(node: Node) -> bool:
-    """Whether a node has anything exclusive: else a loss of quorum must not reset it."""
+    """Whether a node has an exclusive unit or is self-fencing. If not, a quorum loss must not reset it."""
     view = node.view
     return bool(
         view.is_self_fencing or any(view.is_exclusive(unit) for unit in (*node.charges, *view.live_units))
@@ -167,10 +167,10 @@ def _log_mismatch(world: World, row: Row) -> str:
 
 
 def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] = ()) -> bool:
-    """Whether a unit waits for one that runs everywhere and has failed, or was stopped, where it would do.
+    """Whether a unit may wait indefinitely, because only an administrator can end its wait.
 
-    Nobody but its own administrator starts such a unit again. The same holds of a unit that went down with
-    another one.
+    The main cases are a per-node provider that has failed or was stopped on the relevant nodes, and a unit
+    that was stopped together with another unit.
     """
     row = node.state.rows.get(unit)
     if row is None or row.spec is None or unit in seen:
@@ -187,8 +187,8 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
     if choice and all(_is_out(world, node, name, (*seen, unit)) for name in choice):
         return True
     names = (*row.spec.needed, *row.spec.colocate_with)
-    # What is stopped for the whole cluster, and was started on another node alone, is not followed there.
-    # What is left alone goes nowhere else for the sake of one that somebody has stopped on its node.
+    # A unit does not follow a provider that is stopped in the cluster and was started on one node only. A
+    # unit that is left alone does not move when an administrator stops the provider on its node.
     is_stuck = row.is_left_alone or all(node.start_check.eligibility.refusals(unit).values())
     stopped = [name for name in names if node.view.row(name).desired is Desired.STOPPED]
     if any(_is_alone(world, node, unit, name) for name in (names if is_stuck else stopped)):
@@ -197,7 +197,7 @@ def _hangs(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...] 
 
 
 def _is_out(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...]) -> bool:
-    """Whether one of a choice cannot come up, or was left out of the start because its own is refused."""
+    """Whether an alternative provider cannot come up, or was not started because its start is refused."""
     if node.start_check.evaluate(unit).outlook is Outlook.UNSATISFIABLE or _hangs(world, node, unit, seen):
         return True
     state = world.log.replay()  # a copy, on which the start is tried
@@ -206,7 +206,7 @@ def _is_out(world: World, node: Node, unit: UnitName, seen: tuple[UnitName, ...]
 
 
 def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
-    """Whether the instances that a unit asks for are not there, and the cluster has no more to place."""
+    """Whether a unit lacks the provider instances that it requires, and the cluster can place no more."""
     row = node.view.row(share.unit)
     if row.spec is None or has_share(world.machines, spec, share.unit):
         return False
@@ -216,7 +216,7 @@ def _is_short(world: World, node: Node, spec: UnitSpec, share: Share) -> bool:
 
 
 def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:
-    """Whether no node had a provider when a unit was asked for: an annotation alone starts nothing."""
+    """Whether a provider was annotated only after the unit's start request, so that it was not started."""
     if not row.is_wanted or node.view.row(provider).desired is not None:
         return False
     then = world.log.replay(row.revision).rows.get(provider)
@@ -224,6 +224,6 @@ def _came_late(world: World, node: Node, row: Row, provider: UnitName) -> bool:
 
 
 def _is_alone(world: World, node: Node, unit: UnitName, provider: UnitName) -> bool:
-    """Whether a unit needs the instance on its own node, and that is down."""
+    """Whether a unit needs the provider's instance on its own node, and that instance is down."""
     places = node.readiness.colocated_nodes(provider, node.state.rows[unit].spec)
     return bool(places) and not any(is_active(world[place], provider) for place in places)

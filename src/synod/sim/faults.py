@@ -27,12 +27,12 @@ from synod.sim.machine.machine import Machine
 from synod.sim.world import World
 
 TICKET: Final = "north"
-"""What some units need in order to run."""
+"""The ticket that some generated units need."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One thing that happens at a moment of a run."""
+    """A fault or user operation in a schedule."""
 
     after_usec: int
     """Time since the previous fault."""
@@ -108,7 +108,7 @@ def _blackout(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _cut_off(world: World, machine: Machine, fault: Fault) -> None:
-    """Cut a machine off; its own kernel knows of it, or a switch further away is to blame."""
+    """Cut a machine off, either by a loss of carrier that its kernel reports, or silently."""
     if fault.amount % 3 == 0:
         world.network.unplug(fault.node, tuple(world.machines))
     else:
@@ -129,7 +129,7 @@ def _freeze(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _crash_loop(world: World, machine: Machine, fault: Fault) -> None:
-    """Let the agent die again and again, each time a little after its start."""
+    """Kill the agent repeatedly for some seconds, each time shortly after its start."""
     until = world.clock.now + 2 * USEC_PER_SEC + fault.amount * 8 * USEC_PER_MSEC
 
     def again() -> None:
@@ -144,7 +144,7 @@ def _crash_loop(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _change_device(world: World, machine: Machine, fault: Fault) -> None:
-    """Change how a device behaves, which nobody is told, or whether there is one, which the agent tells."""
+    """Change a fence device's behaviour silently, or add or remove a device and notify the agent."""
     if fault.node == fault.other:
         return
     if fault.other in machine.devices and fault.amount < 600:
@@ -219,9 +219,9 @@ def _time_out(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _with_job(world: World, fault: Fault) -> Machine | None:
-    """Return a machine on which the unit has a job; not that of a shutdown, nor that of Restart=.
+    """Return a machine on which the unit has a job, except for jobs of a shutdown or of Restart=.
 
-    Without the latter PID 1 leaves a unit in auto-restart for ever, with or without a cluster.
+    If the job of Restart= is removed, PID 1 leaves the unit in auto-restart forever, even without a cluster.
     """
     machines = (one for one in world.machines.values() if one.is_on and not one.is_going_down)
     shown = ((one, one.services.show(fault.unit)) for one in machines)
@@ -250,7 +250,7 @@ def _reexecute(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _drift(world: World, machine: Machine, fault: Fault) -> None:
-    """Change an annotation on one node; every third time it is the one that the others have."""
+    """Change an annotation on a single node. In a third of the cases, restore the common annotation."""
     spec = world.specs[fault.unit]
     instances = (spec.instances, 1, 2, None)[fault.amount // 3 % 4]
     changed = (
@@ -260,7 +260,7 @@ def _drift(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _forget(world: World, machine: Machine, fault: Fault) -> None:
-    """Take an annotation away on one node, or bring it back."""
+    """Remove an annotation on a single node, or restore it."""
     specs = dict(machine.specs)
     if specs.pop(fault.unit, None) is None:
         specs[fault.unit] = world.specs[fault.unit]
@@ -270,7 +270,7 @@ def _forget(world: World, machine: Machine, fault: Fault) -> None:
 
 
 def _confirm_off(world: World, machine: Machine, fault: Fault) -> None:
-    """Confirm of every machine without power that it has none."""
+    """Run ``synodctl confirm-off`` for every machine that is off."""
     for other in world.machines.values():
         if not other.is_on:
             world.synodctl(machine.name, ConfirmOff(node=other.name))

@@ -50,7 +50,7 @@ def with_rare_keys(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...])
 
 
 def _with_choices(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...]) -> list[UnitSpec]:
-    """Add what systemd has no word for: turns, one of several providers, and certain instances of one."""
+    """Add the keys that systemd lacks: Serialize=, alternative providers, and provider instances."""
     found: list[UnitSpec] = []
     for place, spec in enumerate(specs):
         earlier = [one.unit for one in specs[:place]]
@@ -73,7 +73,7 @@ def _with_choices(rng: Rng, specs: list[UnitSpec], names: tuple[NodeName, ...]) 
 
 
 def _with_groups(rng: Rng, specs: list[UnitSpec]) -> list[UnitSpec]:
-    """Add keys that point at later units, as those of a target do: what is pulled in may form circles."""
+    """Add keys that point to later units, as a target's keys do. These dependencies may form cycles."""
     found: list[UnitSpec] = []
     for place, spec in enumerate(specs):
         later = [one.unit for one in specs[place + 1 :]]
@@ -105,19 +105,19 @@ def with_job_interference(rng: Rng, faults: list[Fault]) -> list[Fault]:
 
 @dataclass(slots=True)
 class FuzzRun:
-    """A world and what is going to happen in it."""
+    """A world and its schedule of faults."""
 
     world: World
     faults: list[Fault]
     rest_usec: int
-    """How long all has to stay at rest at the end."""
+    """How long the cluster has to remain converged at the end."""
     kept: Sequence[int] | None = None
     """The numbers of the faults to inject; None means all."""
     memory: Mapping[NodeName, int] = field(default_factory=dict)
-    """How much each node says it has, if units use any."""
+    """Each node's ``memory`` attribute; empty if no unit uses memory."""
 
     def introduce(self) -> Iterator[str]:
-        """Yield what units there are, and how they behave on each node."""
+        """Yield the annotation of each unit, and its behaviour on each node."""
         machines = list(self.world.machines.values())
         yield from map(str, machines[0].specs.values())
         for machine in machines:
@@ -125,7 +125,7 @@ class FuzzRun:
                 yield f"{machine.name} {unit} {behaviour}"
 
     def summarise(self) -> str:
-        """Say in a few words how it went."""
+        """Return a short summary of the run."""
         world = self.world
         answered = sum(call.status == 0 for call in world.calls)
         return (
@@ -184,11 +184,11 @@ _RARE_DEPENDENCIES: Final = (
 
 
 _REACTIONS: Final = (*(Reaction.RECOVER for _ in range(8)), *Reaction)
-"""What is done about units that have failed; most are recovered."""
+"""The values of OnUnitFailure= to draw from, weighted towards recovery."""
 
 
 def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
-    """Draw a handful of units, their edges always towards those before them."""
+    """Draw two to five units. Except for the rare keys, dependencies point only to earlier units."""
     specs: list[UnitSpec] = []
     room = rng.fork("room")
     is_scarce = room.chance(0.2)
@@ -232,7 +232,7 @@ def draw_specs(rng: Rng, names: tuple[NodeName, ...]) -> list[UnitSpec]:
 
 
 def draw_rare_dependency(rng: Rng, earlier: list[UnitName]) -> dict[str, Any]:
-    """Draw one of the rarer dependencies, on a unit that is also named otherwise; half of all have none."""
+    """Draw StopWhenUnneeded=, and for half of the units a rare dependency on a unit in ``earlier``."""
     found: dict[str, Any] = {"stops_when_unneeded": rng.chance(0.1)}
     if earlier and rng.chance(0.5):
         found[rng.pick(_RARE_DEPENDENCIES)] = (rng.pick(earlier),)
@@ -240,7 +240,7 @@ def draw_rare_dependency(rng: Rng, earlier: list[UnitName]) -> dict[str, Any]:
 
 
 def draw_affinities(rng: Rng, others: list[UnitName]) -> dict[str, Any]:
-    """Draw whom a unit would rather be with, or apart from; most do not care."""
+    """Draw PreferWith= or PreferApart= for a fifth of the units."""
     if not rng.chance(0.2):
         return {}
     affinity = Affinity(unit=rng.pick(others), score=rng.pick((1, 100, 5000)))
@@ -248,7 +248,7 @@ def draw_affinities(rng: Rng, others: list[UnitName]) -> dict[str, Any]:
 
 
 def draw_placement(rng: Rng, names: tuple[NodeName, ...]) -> dict[str, Any]:
-    """Draw what is preferred, who goes first, and how often a unit may fail."""
+    """Draw a unit's node preferences, priority, stickiness and failure limits."""
     prefer = [name for name in names if rng.chance(0.2)]
     return {
         "prefer": tuple(
@@ -273,7 +273,7 @@ def draw_behaviour(rng: Rng) -> Behaviour:
 
 
 def draw_stop_failures(rng: Rng, behaviour: Behaviour) -> None:
-    """Let some services outlast a stop: they run on, or leave a process behind; and some fail in it."""
+    """Let some services survive a stop, leave a process behind, or fail while stopping."""
     behaviour.stuck = rng.pick((*(0 for _ in range(20)), 1, 3))
     if rng.chance(0.05):
         behaviour.linger_usec = 12 * USEC_PER_SEC
@@ -281,7 +281,7 @@ def draw_stop_failures(rng: Rng, behaviour: Behaviour) -> None:
 
 
 def draw_devices(rng: Rng, world: World) -> None:
-    """Give some nodes fence devices for some others; most clusters have none, but for pairs."""
+    """Give some nodes fence devices for other nodes. Most clusters have none, except two-node clusters."""
     chance = rng.pick((0.0, 0.0, 0.0, 0.3, 0.8))
     if len(world.machines) == PAIR:
         chance = rng.pick((chance, 1.0))
@@ -292,21 +292,21 @@ def draw_devices(rng: Rng, world: World) -> None:
 
 
 def draw_readings(rng: Rng, world: World) -> None:
-    """Let the new agents of some clusters be members long before they know their units."""
+    """In some clusters, let a new agent join the log long before it has read its units."""
     if rng.chance(0.1):
         for machine in world.machines.values():
             machine.files.reading_usec = rng.pick((0, 300, 1000, 3000, 8000)) * USEC_PER_MSEC
 
 
 def draw_leases(rng: Rng, world: World) -> None:
-    """Let the administrators of some clusters change LeaseSec= all the time."""
+    """In some clusters, let LeaseSec= change between agent restarts."""
     if rng.chance(0.15):
         for machine in world.machines.values():
             machine.leases = tuple(rng.pick((5, 5, 8, 15)) * USEC_PER_SEC for _ in range(3))
 
 
 def draw_overlap(rng: Rng, world: World) -> list[Fault]:
-    """Draw jobs of two units that are only ordered, each begun while the other's may be under way.
+    """Draw overlapping starts and stops of two units that are ordered but do not require each other.
 
     Faults that are drawn independently hardly ever overlap like that.
     """
@@ -339,7 +339,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
         machine.behaviours.update({unit: draw_behaviour(rng) for unit in units})
         for unit in units:
             draw_stop_failures(rng.fork("stop failure", machine.name, unit), machine.behaviours[unit])
-            if unit not in upheld and rng.fork("brief", unit).chance(0.1):  # else it never ends
+            if unit not in upheld and rng.fork("brief", unit).chance(0.1):  # Upholds= would loop
                 machine.behaviours[unit].is_brief, machine.behaviours[unit].linger_usec = True, 0
         machine.enabled = [unit for unit in units if rng.chance(0.3)]
         machine.news_usec = rng.pick((2, 2, 2, 2, 20, 200)) * USEC_PER_MSEC
@@ -363,7 +363,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
         for _ in range(rng.between(10, 45))
     ]
     overlap = rng.fork("overlap")
-    place = overlap.below(4)  # early: later on there is seldom peace
+    place = overlap.below(4)  # early, because the cluster is seldom stable later
     faults[place:place] = draw_overlap(overlap, world)
     rest_usec = rng.pick((SHORT_REST_USEC, SHORT_REST_USEC, SHORT_REST_USEC, LONG_REST_USEC))
     room = rng.fork("memory")
@@ -373,7 +373,7 @@ def make_fuzz_run(seed: int, kept: Sequence[int] | None = None, *, make_node: Ma
 
 
 def play(fuzz_run: FuzzRun) -> World:
-    """Run a schedule to its end; AssertionError names what does not hold, and the seed."""
+    """Run a schedule to its end. A violation raises AssertionError, with a note on how to replay it."""
     world = fuzz_run.world
     try:
         world.form()

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A whole cluster in one thread: machines, network and clock, driven by one seed and watched by checkers.
 
-The same seed gives the same run, whatever the hash seed of the interpreter: ``trace`` is a digest of
-everything that happened, and tests compare it.
+The same seed gives the same run, regardless of the interpreter's hash seed. ``trace`` is a digest of the
+run, which tests compare.
 """
 
 from collections.abc import Callable, Iterable
@@ -35,7 +35,7 @@ PORT: Final = 7000
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """A command typed on a node, and what became of it."""
+    """A command that a user has run on a node, and its result."""
 
     node: NodeName
     text: str
@@ -51,7 +51,7 @@ class Call:
 
 
 class World:
-    """All there is."""
+    """A simulated cluster with its checkers, and the commands that tests run on it."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class World:
         self.specs = {spec.unit: spec for spec in specs}
         """The annotations that all nodes have, unless a fault has changed them."""
         self.say: Callable[[str], None] | None = None
-        """Told of every event, for people."""
+        """If set, called with a line of text for each event."""
         self._trace = Trace(events.Event, effects.Effect, Request)
         self.steps = 0
         self.log = LogChecker(self.machines)
@@ -101,13 +101,13 @@ class World:
     # Time
 
     def run(self, usec: int) -> None:
-        """Let time pass."""
+        """Advance the time by ``usec`` microseconds."""
         until = self.clock.now + usec
         while self.clock.advance(until):
             pass
 
     def run_until(self, condition: Callable[[], bool], what: str, usec: int = 60 * USEC_PER_SEC) -> None:
-        """Let time pass until something holds; StuckError when that takes too long."""
+        """Advance the time until a condition holds; raise StuckError, naming ``what``, after ``usec``."""
         until = self.clock.now + usec
         while not condition():
             if not self.clock.advance(until) and not condition():
@@ -144,7 +144,7 @@ class World:
         self.wait(self.synodctl(name, found))
 
     def join(self, name: str, by: str, role: RequestedRole = RequestedRole.AUTOMATIC) -> Call:
-        """Let a node join through a member; ask again while the log moves."""
+        """Let a node join through the member ``by``, and return the finished Admit request."""
         token, secret = f"token-{name}-{self.steps}", b"secret"
         self.wait(self.synodctl(by, KeepToken(token=token, secret_hash=secret)))
         machine = self[name]
@@ -160,14 +160,14 @@ class World:
         return call
 
     def is_settled(self, name: NodeName) -> bool:
-        """Whether a node's agent knows itself to be a member of today."""
+        """Whether a node's agent is running and its view of the cluster is current."""
         agent = self.machines[name].agent
         return agent is not None and agent.node.view.is_current
 
     # Commands
 
     def systemctl(self, node: str, verb: str, unit: str) -> Call:
-        """Type systemctl VERB UNIT on a node."""
+        """Run systemctl VERB UNIT on a node, without waiting for the result."""
         call = self._call(node, f"systemctl {verb} {unit}")
 
         def done(result: str) -> None:
@@ -185,7 +185,7 @@ class World:
         return call
 
     def synodctl(self, node: str, request: Request) -> Call:
-        """Ask a node's agent, as synodctl does."""
+        """Send a request to a node's agent, as synodctl does, without waiting for the reply."""
         call = self._call(node, request)
         agent = self[node].agent
         if isinstance(request, StopUnits):
@@ -197,7 +197,7 @@ class World:
         return call
 
     def wait(self, call: Call, usec: int = 200 * USEC_PER_SEC) -> Call:
-        """Let time pass until a command is answered."""
+        """Advance the time until a command has finished; raise StuckError after ``usec``."""
         self.run_until(lambda: call.is_done, f"{call.text} on {call.node} is answered", usec)
         return call
 
@@ -214,7 +214,7 @@ class World:
             self._trace.add(self.clock.now, call.node, call.begun, int(status), text)
             self._say("{} $ {}: {} {}", call.node, call.text, status, text)
 
-    # Questions
+    # Queries
 
     def active(self, unit: str) -> list[str]:
         """List the nodes on which a unit is active."""
@@ -230,7 +230,7 @@ class World:
                     return machine
         return None
 
-    # Watching
+    # Tracing and checking
 
     @property
     def trace(self) -> str:
@@ -246,10 +246,10 @@ class World:
             self.say(f"{self.clock.now / USEC_PER_SEC:12.6f} {template.format(*values)}")
 
     def step(self, machine: Machine, event: events.Event) -> tuple[effects.Effect, ...]:
-        """Let a node digest an event."""
+        """Pass an event to a node, trace the step, and run the checkers."""
         assert machine.agent is not None
         self.steps += 1
-        # Most of all that happens is talk: the trace has it in short, without what is sent or written.
+        # Most events are ticks, messages and log writes. The trace records only their type.
         if isinstance(event, events.Tick | events.Received | events.Persisted):
             self._trace.add(self.clock.now, machine.name, type(event))
         else:
@@ -257,7 +257,7 @@ class World:
         asked = machine.agent.node.step(event, machine.clock.now)
         for effect in asked:
             if isinstance(effect, effects.WriteSavedState):
-                # The format of saved state is not behaviour; what a new agent does with it is.
+                # Omit the contents: only a new agent's use of the saved state is behaviour, not its format.
                 self._trace.add(self.clock.now, machine.name, type(effect), effect.unit)
                 self._say("{} -> {}", machine.name, effect)
             elif not isinstance(effect, effects.Send | Persist):
@@ -267,18 +267,18 @@ class World:
         return asked
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Note a change of a unit's state."""
+        """Trace and check a change of a unit's ActiveState."""
         self._note("{} == {} {} -> {}", machine.name, unit, old, new)
         for checker in self._checkers:
             checker.moved(machine, unit, old, new)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Note that a unit has processes, or none any more."""
+        """Run the checkers when a unit's first process has started or its last process has ended."""
         for checker in self._checkers:
             checker.populated(machine, unit, is_populated=is_populated)
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
-        """Note that a gate was opened."""
+        """Run the checkers when a gate has been opened."""
         for checker in self._checkers:
             checker.opened(machine, unit)
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What must hold at every moment of every run (architecture, section 5). Knows nothing of faults.
+"""The base class of the checkers, and the invariants on instances, dependency order and the log.
 
-A checker looks at what happened: states of units, processes, entries on disks. What may excuse a state is
-something that can be seen as well, such as a provider that crashed or a hold that timed out.
+Checkers do not know which faults were injected. They observe unit states, processes and the entries on
+disks. An exception to an invariant must be observable too, such as a provider's crash or a hold's timeout.
 """
 
 from collections.abc import Mapping
@@ -26,57 +26,60 @@ from synod.sim.machine.machine import Machine
 from synod.sim.machine.unit_files import UnitFile, gates_of
 
 NEWS_USEC: Final = 10 * USEC_PER_SEC
-"""How long the news of a lost provider may take to reach everyone: silence, an election, silence again."""
+"""How long all nodes may take to notice a lost provider: a timeout, an election, and another timeout."""
 STILL_USEC: Final = 500 * USEC_PER_MSEC
-"""A node that has not done anything for this long stood still: it knows nothing of that time."""
+"""A node that has made no step for this long has stalled, and has missed the events of that time."""
 ANSWER_USEC: Final = 100 * USEC_PER_MSEC
-"""How long the answer to a hold, and what PID 1 does with it, may take."""
+"""How long the reply to a hold, and PID 1's reaction to it, may take."""
 
 
 Machines = Mapping[NodeName, Machine]
 
 
 def is_active(machine: Machine, unit: UnitName) -> bool:
-    """Whether a unit does its work on a machine."""
+    """Whether a machine is on and a unit is active on it."""
     return machine.is_on and machine.services.show(unit).active == "active"
 
 
 def is_down(machine: Machine, unit: UnitName) -> bool:
-    """Whether a unit has ended on a machine, whatever processes it has left there."""
+    """Whether a unit is inactive or failed on a machine, even if it has leftover processes."""
     return machine.services.show(unit).active in DOWN_STATES
 
 
 def has_share(machines: Machines, spec: UnitSpec, provider: UnitName) -> bool:
-    """Whether as many instances are up as a unit asks for; its conditions are on the names of nodes."""
+    """Whether as many instances of a provider are up as a unit requires.
+
+    The simulator's units use only conditions on the node name.
+    """
     share = spec.share_of(provider) or Share(unit=provider)
     up = [name for name, machine in machines.items() if is_active(machine, provider)]
     return share.count <= sum(all(one.holds(name) for one in share.where) for name in up)
 
 
 class Checker:
-    """Watches; the base class of all that watch one thing."""
+    """The base class of all checkers. The world calls these hooks, which may raise ViolationError."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Look at a node after a step."""
+        """Called after each step of a node, with the effects of that step."""
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look at a change of ActiveState."""
+        """Called when a unit's ActiveState changes."""
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Look at the first process of a unit, or at the end of the last one."""
+        """Called when a unit's first process has started, or its last process has ended."""
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
-        """Look at a gate that was opened."""
+        """Called when the agent has written a unit's grant file."""
 
 
 class CopiesChecker(Checker):
-    """I1: never more copies of an exclusive unit than Instances= allows, counting every live process."""
+    """I1: an exclusive unit never has live processes on more nodes than Instances= allows."""
 
     def __init__(self, machines: Machines) -> None:
         self._machines = machines
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Count the copies when there is one more."""
+        """Count the instances when a new instance starts."""
         spec = machine.specs.get(unit)
         if not is_populated or spec is None or spec.instances is None:
             return
@@ -84,23 +87,23 @@ class CopiesChecker(Checker):
         read = view.specs.get(unit) if view is not None else None
         is_old = read is not None and read.instances != spec.instances
         if is_old or (view is not None and not view.is_spec_committed(unit)):
-            return  # the annotation was changed a moment ago, while the start was on its way
+            return  # the annotation changed while the start was in progress
         if view is None and gates_of(machine.run).get(unit) == EPOCH_NONE:
-            return  # and here after the agent was stopped, which had let the unit run everywhere
+            return  # the same, after the agent opened the gate of a per-node unit and was stopped
         copies = [
             name
             for name, other in self._machines.items()
             if other.is_on and not other.is_forged and other.services.show(unit).is_populated
         ]
-        # Each of them may be moving, and run on two nodes meanwhile.
+        # With MoveMode=start-first, each instance may run on two nodes while it moves.
         if len(copies) > spec.instances * (2 if spec.starts_first else 1):
             raise ViolationError(f"I1 copies: {unit} runs on {', '.join(copies)}, allowed {spec.instances}")
 
 
 class OrderChecker(Checker):
-    """I3: a dependent runs only between its provider's start and stop, wherever the two run.
+    """I3: a dependent runs only between its provider's start and stop, on whichever nodes they run.
 
-    I8: whatever the order, nothing starts without what it requires or is bound to.
+    I8: with or without After=, no unit starts without the providers that it requires or is bound to.
     """
 
     def __init__(self, machines: Machines, clock: Clock) -> None:
@@ -108,27 +111,27 @@ class OrderChecker(Checker):
         self._clock = clock
         self._crashed: dict[UnitName, int] = {}
         self._lost: dict[tuple[NodeName, UnitName], int] = {}
-        """The same for each instance: that another one comes up brings nobody the news."""
+        """When each instance crashed. The start of another instance does not tell the nodes about that."""
         self._yielded: dict[UnitName, int] = {}
-        """Units that went with their node's lease, whether others could be told or not."""
+        """When units were stopped for an expiring lease, whether or not peers could be notified."""
         self._done: dict[UnitName, None] = {}
-        """Units that were over when their last start was, on a node that may have been booted since."""
+        """Oneshot units whose last start has completed, possibly on a node that has rebooted since."""
         self._held: dict[tuple[NodeName, UnitName], None] = {}
-        """Units that had an active hold since they came up: only those were ever exported."""
+        """Units that have had an active hold since their start. Only those were ever exported."""
         self._apart: dict[tuple[NodeName, NodeName], int] = {}
-        """When a node whose lease runs out was last without a stream to another one."""
+        """When a node with an expiring lease last had no stream to another node."""
         self._specs: dict[NodeName, dict[UnitName, UnitSpec]] = {}
         self._annotated: dict[tuple[NodeName, UnitName], int] = {}
-        """When a node got an annotation of a unit that it had not."""
+        """When a unit became annotated on a node."""
         self._asked: dict[tuple[NodeName, UnitName], int] = {}
-        """When a unit's hold began to ask whether it may stop."""
+        """When a unit's hold began to wait for permission to stop."""
         self._answered: dict[tuple[NodeName, UnitName], int] = {}
-        """When it had its answer."""
+        """When the hold got its reply."""
         self._alone: dict[NodeName, int] = {}
         """When a node was last without a quorum."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Note new annotations, and whom a node whose lease runs out cannot reach."""
+        """Record new annotations, losses of quorum, and the unreachable peers of an expiring node."""
         known = self._specs.get(machine.name, {})
         if known is not machine.specs:
             news = [unit for unit in machine.specs if unit not in known]
@@ -145,10 +148,10 @@ class OrderChecker(Checker):
     def _is_out_of_reach(
         self, machine: Machine, unit: UnitName, other: Machine, dependent: UnitName
     ) -> bool:
-        """Whether a node could not wait for another one, because it must stop before its watchdog expires.
+        """Whether a node could not wait for another node, because it must stop before its watchdog expires.
 
-        What was granted since it was cut off it does not know. After the answer the unit may have waited for
-        others that stop before it.
+        The node does not know the grants made since it was cut off. The check uses the time of the hold's
+        reply, because the unit may then have waited for other units that stop before it.
         """
         node = machine.agent.node if machine.agent is not None else None
         if node is None:
@@ -158,13 +161,13 @@ class OrderChecker(Checker):
         was_apart = self._apart.get((machine.name, other.name), -ANSWER_USEC)
         place = node.state.nodes.get(other.name)
         if not spec.is_exclusive and place is not None and place.state is NodeState.FENCED:
-            return True  # its lease is over, and what needs none may run on there for ever
+            return True  # the node's lease has expired, but per-node units may keep running there
         could_not_wait = was_apart + ANSWER_USEC > self._answered[machine.name, unit]
         return could_not_wait or (node.view.must_stop_for_lease(unit) and not is_known)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Look for the providers of what starts, and note what crashes."""
-        if not is_populated:  # also of a unit whose annotation is gone here: elsewhere it may be a provider
+        """Check the providers of a starting unit, and record crashes."""
+        if not is_populated:  # also without a local annotation: it may be a provider elsewhere
             if machine.services.show(unit).active != "deactivating":
                 self._crashed[unit] = self._lost[machine.name, unit] = self._clock.now
             return
@@ -185,12 +188,12 @@ class OrderChecker(Checker):
             raise ViolationError(f"I8 start: {unit} starts on {machine.name} without any of its providers")
 
     def _is_over(self, provider: UnitName) -> bool:
-        """Whether a provider that is never active has done its work, or was skipped."""
+        """Whether a provider that never becomes active has completed, or was skipped."""
         seen = [machine.services.show(provider) for machine in self._machines.values()]
         return provider in self._done or any(one.was_skipped for one in seen)
 
     def _note(self, machine: Machine, unit: UnitName, new: str) -> bool:
-        """Keep what may excuse; return whether the unit had a hold."""
+        """Record the facts that later checks need; return whether the unit had an active hold."""
         if new == "activating":
             self._done.pop(unit, None)
         elif new == "inactive" and machine.services.show(unit).has_worked:
@@ -205,15 +208,15 @@ class OrderChecker(Checker):
         if new in ("inactive", "failed"):
             self._held.pop((machine.name, unit), None)
         if unit.startswith("synod-hold@"):
-            times = self._asked if new == "deactivating" else self._answered  # or when it came up
+            times = self._asked if new == "deactivating" else self._answered  # or the hold's start
             times[machine.name, UnitFile(unit=unit).subject] = self._clock.now
         return was_held
 
     def _may_be_unknown(self, machine: Machine, provider: UnitName) -> bool:
-        """Whether a node may not have heard of a provider's end, lately or while it was cut off.
+        """Whether a node may be unaware of a provider's end, which was recent or happened during a cut.
 
-        The provider crashed, or its node could not wait before it stopped it. A stalled agent receives
-        nothing until the node's watchdog, or the agent's own, ends the stall.
+        This applies if the provider crashed, or if its node could not wait for the barrier. A stalled agent
+        receives nothing until the node's watchdog, or the agent's own, ends the stall.
         """
         if machine.agent is not None and machine.agent.is_frozen:
             return True
@@ -226,7 +229,7 @@ class OrderChecker(Checker):
         return is_cut_off or is_just_back or max(ends) + NEWS_USEC > self._clock.now
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look for the dependents of what stops by a job."""
+        """Check the dependents of a unit that a job stops."""
         was_held = self._note(machine, unit, new)
         if old != "active" or new == "active":
             return
@@ -242,10 +245,10 @@ class OrderChecker(Checker):
             if any(node == machine.name for node, _ in self._lately_apart()):
                 self._lost[machine.name, unit] = self._clock.now
         hold = machine.services.show(hold_of(unit))
-        # A restart typed while a stop waits makes PID 1 cancel the hold's stop job and pass it by.
+        # A restart request during a waiting stop makes PID 1 cancel the hold's stop job and skip the hold.
         is_forced = hold.result == "timeout" or hold.active == "deactivating"
         if is_forced:
-            self._crashed[unit] = self._clock.now  # who did not answer has not heard of it
+            self._crashed[unit] = self._clock.now  # a node that did not reply is unaware of the stop
         if is_forced or not was_held or any(is_active(other, unit) for other in self._machines.values()):
             return
         self._check_dependents(machine, unit)
@@ -257,11 +260,11 @@ class OrderChecker(Checker):
         has_others = machine.specs[unit].instances != 1 or machine.specs[unit].starts_first
         last_lost = max(self._lost.get((name, unit), -NEWS_USEC) for name in self._machines)
         if has_others and last_lost + NEWS_USEC > self._clock.now:
-            return  # another instance was to carry the dependents
+            return  # the dependents relied on another instance, which was lost recently
         for other in self._machines.values():
             for name, spec in other.specs.items():
                 is_running = other.is_on and other.services.show(name).is_populated
-                # As on one node, a dependency that comes while its provider's stop waits changes nothing.
+                # As on a single node, a dependency added during its provider's stop has no effect.
                 is_late = self._annotated[other.name, name] > self._asked.get((machine.name, unit), 0)
                 # A node that must stop before its watchdog expires waits, like PID 1, for units but not for
                 # their leftover processes.
@@ -274,7 +277,7 @@ class OrderChecker(Checker):
                     )
 
     def _stands_on(self, spec: UnitSpec, provider: UnitName) -> bool:
-        """Whether a unit comes after a provider that it needs, or after the last one of its choice."""
+        """Whether a unit is ordered after a provider that it requires, or that is its last alternative."""
         if provider not in spec.after or provider in spec.needed:
             return provider in spec.after
         others = [(node, name) for node in self._machines for name in spec.requires_any if name != provider]
@@ -286,24 +289,24 @@ class OrderChecker(Checker):
 
 
 def _has_survived_stop(machine: Machine, unit: UnitName) -> bool:
-    """Whether a unit runs on after its stop job in a shutdown, with which PID 1 goes on as on one node."""
+    """Whether a unit survived its stop job in a shutdown. PID 1 then continues, as on a single node."""
     seen = machine.services.show(unit)
     return machine.is_going_down and seen.active == "active" and seen.job != "stop"
 
 
 @dataclass(slots=True)
 class _Image:
-    """One node's log as it asked for it to be written."""
+    """A node's log, according to the writes that the node has requested."""
 
     life: tuple[int, int] = (0, 0)
     commit: int = 0
     term: int = 0
     entries: dict[Index, Entry] = field(default_factory=dict)
-    """By index; a snapshot has taken the place of others."""
+    """The entries by index, except those that a snapshot had replaced when the agent started."""
 
 
 class LogChecker(Checker):
-    """I5 to I7: one leader per term, one order, nothing committed is lost, nothing commits in a minority."""
+    """I5 to I7: one leader per term, one order of entries, no lost commit, no commit in a minority."""
 
     def __init__(self, machines: Machines) -> None:
         self._machines = machines
@@ -312,10 +315,10 @@ class LogChecker(Checker):
         self._written: dict[tuple[int, int], Entry] = {}
         self.committed: list[Entry] = []
         self.installed = 0
-        """Snapshots that took the place of a running node's state."""
+        """The number of snapshots that replaced the state of a running node."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Look at what a node's log did."""
+        """Check the writes, the term and the commits of a node's log."""
         agent = machine.agent
         if agent is None:
             return
@@ -339,7 +342,7 @@ class LogChecker(Checker):
             raise ViolationError(
                 f"election safety: {self._leaders[log_core.term]} and {machine.name} in {log_core.term}"
             )
-        if log_core.commit_index > image.commit and log_core.voters:  # else none of the nodes keeps the log
+        if log_core.commit_index > image.commit and log_core.voters:  # etcd's log has no voters
             self._commit(machine, image, log_core.commit_index, log_core.voters)
 
     def _persist(self, machine: Machine, image: _Image, persist: Persist) -> None:
@@ -371,7 +374,7 @@ class LogChecker(Checker):
         image.commit = commit
 
     def replay(self, last: int | None = None) -> ClusterState:
-        """Return what the committed entries make, applied from the first one, to the ``last`` or all."""
+        """Return the state after applying the committed entries up to ``last``, by default all."""
         state, known = ClusterState(), dict[ReqId, None]()
         for entry in self.committed[:last]:
             if entry.req is not None and entry.req not in known:

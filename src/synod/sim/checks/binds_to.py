@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""I8: a BindsTo= unit does not outlive its provider beyond the bound, as far as the log reaches its node.
+"""I8: a BindsTo= unit outlives its provider by at most BOUND_USEC, provided that its node has the log.
 
-A unit is an orphan from the moment at which it is active and its provider is up nowhere: because that
-stopped, crashed, or lost its machine. The bound counts from there, or from when the node's agent last came
-to know what the cluster knows.
+A unit is an orphan while it is active and its provider is up nowhere, because the provider stopped, crashed
+or lost its machine. The time counts from the start of that period, or from when the node's agent last caught
+up with the log, whichever is later.
 """
 
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ from synod.sim.core.violation import ViolationError
 from synod.sim.machine.machine import Machine
 
 BOUND_USEC: Final = 9 * USEC_PER_SEC
-"""A loss is noticed, agreed on, and the unit is asked to stop; then its stop job counts."""
+"""The time to detect a loss, commit it, and enqueue the unit's stop job. The job itself may take longer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class _Binding:
 
 
 class BindsToChecker(Checker):
-    """I8, its first half; that nothing starts without its providers is looked at with the order."""
+    """The BindsTo= part of I8. OrderChecker checks that no unit starts without its providers."""
 
     def __init__(self, machines: Machines, clock: Clock) -> None:
         self._machines = machines
@@ -42,12 +42,12 @@ class BindsToChecker(Checker):
         self._stepped_at: dict[NodeName, int] = {}
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look at whom a unit leaves behind, or who comes back to it."""
+        """Update the orphans when a unit becomes active or ceases to be active."""
         if (old == "active") != (new == "active"):
             self._changed(unit)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Look at a machine that loses power: its units change no state any more."""
+        """Update the orphans when a machine loses power, which causes no state changes of its units."""
         if not machine.is_on:
             self._changed(unit)
 
@@ -66,7 +66,7 @@ class BindsToChecker(Checker):
             self._orphans.setdefault(binding, self._clock.now)
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Look at the orphans of a node."""
+        """Check how long the orphans on a node have been running."""
         name, now, agent = machine.name, self._clock.now, machine.agent
         stood_still = now - self._stepped_at.get(name, now) > STILL_USEC
         self._stepped_at[name] = now
@@ -84,12 +84,12 @@ class BindsToChecker(Checker):
 
     @staticmethod
     def _is_bound(machine: Machine, binding: _Binding) -> bool:
-        """Whether the annotation still says so; when it says so again later, that alone stops nothing."""
+        """Whether the annotation still has the BindsTo=. Adding it again later stops nothing by itself."""
         spec = machine.specs.get(binding.unit)
         return spec is not None and binding.provider in spec.binds_to
 
     def _require_stop_job(self, machine: Machine, binding: _Binding) -> None:
-        # With a stop job it waits for what is bound to itself, however long that takes.
+        # A stop job suffices, since it may wait indefinitely for the unit's own dependents.
         if machine.services.job_of(binding.unit) != "stop":
             raise ViolationError(
                 f"I8 bound: {binding.unit} runs on {binding.node} long after {binding.provider} went down"

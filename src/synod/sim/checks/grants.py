@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Invariants of grants and of desired states.
 
-Exclusive units (I1 and I2; docs/safety.md, sections 2 and 3): the simulator knows which processes are
-alive, also on nodes that are partitioned or not yet reset, and the log says which nodes may run them. The
-two are compared whenever either changes.
+Exclusive units (I1 and I2; docs/safety.md, sections 2 and 3): the simulator knows which processes are alive,
+also on nodes that are partitioned or not yet reset, and the log records which nodes may run them. The two
+are compared whenever either changes.
 
-Desired states (safety section 6): every change was requested by somebody, and never overrides a newer one.
+Desired states (docs/safety.md, section 6): every stop was requested by a user, and no request overrides a
+newer request.
 """
 
 from synod.base.ids import NodeName, UnitName
@@ -36,18 +37,20 @@ class DesiredStateChecker:
 
     def __init__(self) -> None:
         self.stopped: dict[UnitName, None] = {}
-        """Units that somebody has typed a stop of."""
+        """The units for which a user has requested a stop or cancelled a job."""
         self.cut_short: dict[UnitName, None] = {}
-        """Units that lost their annotation while a start waited, and no agent looked on: if it is back
-        before one does, nobody can tell that start from one that was cancelled.
+        """Units whose waiting start may look cancelled although no user cancelled it.
+
+        Either the job timed out, or the unit lost its annotation while no agent was watching. If the
+        annotation returns before an agent does, the agent cannot tell that start from a cancelled start.
         """
         self._newest: dict[UnitName, int] = {}
-        """The entry with the last word on each unit."""
+        """Unit -> the index of the last entry that set its desired state or moved it."""
         self._requested: dict[UnitName, None] = {}
-        """Units of which it was said whether they are to run."""
+        """The units whose desired state has been set at least once."""
 
     def applied(self, command: Command, index: int, said: tuple[UnitName, ...]) -> None:
-        """Look at an entry that took effect, and said of these units what is wanted."""
+        """Check an entry that took effect; ``said`` lists the units whose revision it set."""
         if isinstance(command, MoveUnit):
             self._newest[command.unit] = index
         if not isinstance(command, SetDesired):
@@ -68,7 +71,7 @@ class DesiredStateChecker:
 
 
 class GrantChecker(Checker):
-    """I1, I2: a process of an exclusive unit lives under a grant, and there are not too many of both."""
+    """I1, I2: every process of an exclusive unit runs under a grant, and there are not too many grants."""
 
     def __init__(self, machines: Machines, log: LogChecker) -> None:
         self._machines = machines
@@ -76,11 +79,11 @@ class GrantChecker(Checker):
         self._known: dict[ReqId, None] = {}
         self._applied = 0
         self.state = ClusterState()
-        """What the committed entries make, at this moment."""
+        """The state that results from the entries committed so far."""
         self.desired_states = DesiredStateChecker()
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Look at what was committed in this step."""
+        """Apply and check the entries that were committed in this step."""
         for entry in self._log.committed[self._applied :]:
             self._applied += 1
             if entry.req is None or entry.req in self._known:
@@ -101,7 +104,7 @@ class GrantChecker(Checker):
                     self._count(unit, is_planned=unit in granted)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Look at a unit whose first process was started."""
+        """Check the grant, the conflicts and the watchdog when a unit's first process starts."""
         if is_populated:
             self._count(unit)
             self._check_conflicts(unit)
@@ -109,7 +112,7 @@ class GrantChecker(Checker):
                 self._check_watchdog(machine, f"{unit} starts")
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
-        """Look at a gate that was opened."""
+        """Check the watchdog when the gate of an exclusive unit opens."""
         if self._is_exclusive(machine, unit):
             self._check_watchdog(machine, f"the gate of {unit} opens")
 
@@ -118,7 +121,7 @@ class GrantChecker(Checker):
         if unit == WATCHDOG and old == "active" and self._needs_watchdog(machine):
             self._check_watchdog(machine, "it is disarmed")
 
-    # Copies and grants
+    # Instances and grants
 
     def _is_known(self, node: NodeName, row: Row) -> bool:
         """Whether the log has the present annotation of a node."""
@@ -135,8 +138,8 @@ class GrantChecker(Checker):
             if machine.is_on and not machine.is_forged and machine.services.show(unit).is_populated
         ]
         granted = [grant.node for grant in row.grants.values()]
-        # What runs where it is not annotated, or ran before it was, is not the cluster's doing. Nor is what
-        # was started under an annotation that the log does not have yet.
+        # The cluster is not responsible for pre-existing instances, for instances on nodes without the
+        # annotation, or for instances started under an annotation that the log does not have yet.
         excused = [name for name in running if name in row.found or not self._is_known(name, row)]
         stray = [name for name in running if name not in granted and name not in excused]
         if stray:
@@ -145,11 +148,11 @@ class GrantChecker(Checker):
             raise ViolationError(f"I1 grants: {unit} is granted to {', '.join(granted)}")
 
     def _check_conflicts(self, unit: UnitName) -> None:
-        """See that nothing is left of what had to go for a unit (Conflicts=)."""
+        """Check that no conflicting unit (Conflicts=) still has processes when a unit starts."""
         for name in self.state.edges.conflicts.get(unit, ()):
             row = self.state.rows.get(name, Row(unit=name))
             if row.spec is None or (row.is_wanted and self.state.rows[unit].is_wanted):
-                continue  # of two that ran before they were annotated so, both are wanted
+                continue  # both were running before the conflict was annotated, so both should run
             for machine in self._machines.values():
                 is_left = machine.is_on and machine.services.show(name).is_populated
                 is_ours = not row.spec.is_exclusive or row.grant_on(machine.name) is not None
@@ -157,7 +160,7 @@ class GrantChecker(Checker):
                     raise ViolationError(f"I1 conflict: {unit} starts while {name} runs on {machine.name}")
 
     def _is_exclusive(self, machine: Machine, unit: UnitName) -> bool:
-        """Whether a unit is one by its file, and by what the agent has read of it, or the last one told."""
+        """Whether a unit is exclusive both in its file and as the agent, or the last agent, has read it."""
         spec, agent, row = machine.specs.get(unit), machine.agent, self.state.rows.get(unit)
         if agent is not None:
             known = agent.node.view.specs.get(unit)
@@ -168,7 +171,7 @@ class GrantChecker(Checker):
     # Leases and watchdogs
 
     def _precede(self, command: Command) -> None:
-        """Look at what must be true when an entry takes effect."""
+        """Check the preconditions of an entry, before it is applied."""
         if isinstance(command, Fenced) and command.proof is Proof.LEASE:
             self._check_lease(command)
 
@@ -183,7 +186,7 @@ class GrantChecker(Checker):
             raise ViolationError(f"I2 lease: {command.node} is fenced {age} us into its lease")
 
     def _follow(self, command: Command) -> None:
-        """Look at what an entry has changed."""
+        """Check the consequences of an entry, after it was applied."""
         if isinstance(command, SetNode) and command.has_watchdog:
             machine = self._machines[command.node]
             agent = machine.agent
@@ -196,7 +199,7 @@ class GrantChecker(Checker):
                 self._check_watchdog(machine, "the log records it")
 
     def _needs_watchdog(self, machine: Machine) -> bool:
-        """Whether an exclusive unit runs on a machine, or may start there without its agent's doing."""
+        """Whether an exclusive unit runs on a machine, or could start there without the agent."""
         for unit in machine.specs:
             is_open = GRANT + unit in machine.run and LEASE in machine.run
             is_in_question = machine.is_on and self._is_exclusive(machine, unit)
@@ -214,7 +217,7 @@ class GrantChecker(Checker):
         age = lease.age_at(machine.clock.now) if lease is not None else None
         if lease is not None and age is not None:
             left = machine.watchdog_left
-            if left > max(0, lease.usual.of(row).lease - age):  # 0: it is over, and the reset has begun
+            if left > max(0, lease.usual.of(row).lease - age):  # 0: expired, and the reset has begun
                 raise ViolationError(
                     f"I2 watchdog: {left} us are left on {machine.name} after {age} us of the lease, "
                     f"when {occasion}"

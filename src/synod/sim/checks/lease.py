@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What must hold of a lease (safety section 3): it counts from a request, answered by who led after it.
+"""Checks that a lease begins at its request, and that a current leader granted it (docs/safety.md, 3.1).
 
-The leader confirms with a majority that it leads after a request has come. Who was elected before the
-request was sent has a majority that knows it; so nobody of an older term can have confirmed anything since.
+The leader has a majority confirm its leadership after a request has arrived. If a new leader was elected
+before the request was sent, a majority knows the new term, so no leader of an older term can get that
+confirmation.
 """
 
 from typing import Final
@@ -16,17 +17,17 @@ from synod.sim.core.violation import ViolationError
 from synod.sim.machine.machine import Machine
 
 ASKS_MAX: Final = 64
-"""Requests for a lease that are remembered of each agent; older ones cannot be answered any more."""
+"""How many lease requests of each agent are remembered. Older requests can no longer be answered."""
 
 
 class LeaseChecker(Checker):
-    """Watches when nodes ask, who is elected, and what leases come of it."""
+    """Compares each lease with the times of the lease requests and of the elections."""
 
     def __init__(self, machines: Machines, clock: Clock) -> None:
         self._machines = machines
         self._clock = clock
         self._asked: dict[NodeName, dict[int, int]] = {}
-        """When each agent asked: by its own clock, and by the world's."""
+        """The times of each agent's requests: the node's clock -> the world's clock."""
         self._lives: dict[NodeName, tuple[int, int]] = {}
         self._counts: dict[NodeName, int] = {}
         self._bases: dict[NodeName, int] = {}
@@ -35,7 +36,7 @@ class LeaseChecker(Checker):
         """The last term in which each node led."""
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Note requests and elections, and look at the lease."""
+        """Record lease requests and elections, and check a renewed lease."""
         agent = machine.agent
         if agent is None:
             return
@@ -62,7 +63,7 @@ class LeaseChecker(Checker):
         self._check_reply(name, lease.leader, asked[base])
 
     def _check_reply(self, name: NodeName, leader: NodeName | None, since: int) -> None:
-        """Look for somebody who had been elected before the request was sent, after who answered it."""
+        """Check that no leader of a later term was elected before the request was sent."""
         term = self._led.get(leader) if leader is not None else None
         if term is None:
             return

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""I3 for After= without a requirement: what is under way on one node is waited for on another.
+"""I3 for After= without a requirement: a job waits for a running job of an ordered unit on another node.
 
-Either unit may run without the other, so only work that is going on counts, and only within the limits that
-synod-unit(5) sets under After=: it began in time to be heard of, and the two nodes were in touch all along.
+Either unit may run without the other, so only jobs in progress matter. The check keeps to the limits that
+synod-unit(5) describes under After=: the other job began early enough to be reported, and the two nodes were
+connected all the time.
 """
 
 from dataclasses import dataclass
@@ -20,14 +21,14 @@ from synod.sim.machine.agent import Agent
 from synod.sim.machine.machine import Machine
 
 WAY_USEC: Final = 150 * USEC_PER_MSEC
-"""How long it may take that a node hears what the agent of another one has heard from its PID 1."""
+"""How long a state change may take from the agent that observed it to another node."""
 TOUCH_USEC: Final = 500 * USEC_PER_MSEC
-"""How long after a trouble two nodes may take to tell each other of their units."""
+"""How long two nodes may take after a disruption to exchange the states of their units."""
 
 
 @dataclass(slots=True)
 class _StablePeriod:
-    """A time in which one agent has been at work, with a quorum and the same peers."""
+    """A period in which the same agent has run with a quorum and the same peers."""
 
     agent: Agent
     peers: frozenset[NodeName]
@@ -36,7 +37,7 @@ class _StablePeriod:
 
 
 class SequenceChecker(Checker):
-    """I3: a stop waits for that of a later unit, and a start for that of an earlier one."""
+    """I3: a stop waits for the stop of a later unit, and a start for the start of an earlier unit."""
 
     def __init__(self, machines: Machines, clock: Clock) -> None:
         self._machines = machines
@@ -44,13 +45,13 @@ class SequenceChecker(Checker):
         self._peace: dict[NodeName, _StablePeriod] = {}
         self._moved_at: dict[tuple[NodeName, UnitName], int] = {}
         self._asked_at: dict[tuple[NodeName, UnitName], int] = {}
-        """When the hold of a unit that has yet to stop began to ask."""
+        """When the hold of a unit that has not stopped yet began to wait."""
         self._failed: dict[tuple[NodeName, UnitName], None] = {}
-        """What has failed since it was up: that counts also if Restart= tries again."""
+        """Units that have failed since they were last up, even if Restart= is trying again."""
         self._ended_at: dict[UnitName, int] = {}
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Note for how long nothing has troubled a node."""
+        """Extend or restart the node's stable period."""
         agent, now, peace = machine.agent, self._clock.now, self._peace.get(machine.name)
         if agent is None or machine.is_reexecuting or not agent.node.log_core.quorate:
             self._peace.pop(machine.name, None)
@@ -64,12 +65,12 @@ class SequenceChecker(Checker):
             self._peace[machine.name] = _StablePeriod(agent, frozenset(view.connected), now, now)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Note when an instance ends: others may take it for up for a while."""
+        """Record when an instance ends, because other nodes may consider it up for a while."""
         if not is_populated:
             self._ended_at[unit] = self._clock.now
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look at the later units of one that stops."""
+        """When a unit begins to stop, check the units that are ordered after it."""
         self._moved_at[machine.name, unit] = self._clock.now
         if new == "failed":
             self._failed[machine.name, unit] = None
@@ -78,7 +79,7 @@ class SequenceChecker(Checker):
         if unit.startswith("synod-hold@"):
             if new == "deactivating":
                 self._asked_at[machine.name, subject_of(unit)] = self._clock.now
-            elif new != "inactive":  # it has run out of time, or is up again
+            elif new != "inactive":  # the hold has timed out, or is active again
                 self._asked_at.pop((machine.name, subject_of(unit)), None)
             return
         asked_at = self._asked_at.pop((machine.name, unit), None)
@@ -97,7 +98,7 @@ class SequenceChecker(Checker):
                     )
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
-        """Look at the earlier units of one that may start."""
+        """When a unit's gate opens, check the units that are ordered before it."""
         spec, now = machine.specs.get(unit), self._clock.now
         if spec is None or not machine.services.show(unit).is_still:
             return
@@ -114,7 +115,7 @@ class SequenceChecker(Checker):
         return any(is_active(machine, unit) for machine in self._machines.values())
 
     def _is_to_come(self, machine: Machine, unit: UnitName) -> bool:
-        """Whether a unit is not up, has not failed, and can start; it stands for any of its instances."""
+        """Whether a unit is not up, has not failed, and can start. Any instance counts for the unit."""
         spec, machines = machine.specs[unit], self._machines.values()
         was_up = self._ended_at.get(unit, -NEWS_USEC) + NEWS_USEC > self._clock.now
         has_worked = any(one.services.show(unit).has_worked for one in machines)
@@ -125,20 +126,21 @@ class SequenceChecker(Checker):
         if view is not None and (
             any(view.row(unit).lacks.values()) or stopping_cause(view.state.rows, unit)
         ):
-            return False  # it is stopped for want of its ticket, or with another unit
+            return False  # it is stopped for lack of a ticket, or with another unit
         return all(any(one.services.show(name).is_up for one in machines) for name in spec.needed)
 
     def _is_ordered(self, earlier: UnitName, later: UnitName) -> bool:
-        """Whether all nodes say so."""
+        """Whether the annotations on all nodes order ``later`` after ``earlier``."""
         return all(
             earlier in machine.specs and later in machine.specs and earlier in machine.specs[later].after
             for machine in self._machines.values()
         )
 
     def _is_known(self, machine: Machine, other: Machine, unit: UnitName, verb: str, at: int) -> bool:
-        """Whether a machine could know, from a time until now, of a job that another one works on."""
+        """Whether a machine must have known, from ``at`` until now, of a job running on another machine."""
         seen, begun = other.services.show(unit), self._moved_at.get((other.name, unit), at)
-        is_stopping = seen.active == "deactivating" and seen.job in DOWN_JOBS  # else PID 1 would not wait
+        # PID 1 would wait only for a stop that a job has caused.
+        is_stopping = seen.active == "deactivating" and seen.job in DOWN_JOBS
         is_at_work = seen.sub == "start" if verb == "start" else is_stopping
         if not other.is_on or not is_at_work or begun + other.news_usec + WAY_USEC > at:
             return False

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""No node runs in circles: what it asks of PID 1, and of the log, is bounded in each second.
+"""Detects busy loops, by limiting a node's requests to PID 1 and its log writes in each second.
 
 Such a loop violates no other invariant, and may end before the convergence check of a fuzz run.
 """
@@ -17,7 +17,7 @@ from synod.sim.core.violation import ViolationError
 from synod.sim.machine.machine import Machine
 
 EACH_MAX: Final = 40
-"""Of each kind, in a second, for each annotated unit."""
+"""The most effects of each type in one second, for each annotated unit."""
 
 
 class RateChecker(Checker):
@@ -26,12 +26,12 @@ class RateChecker(Checker):
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.is_excused = False
-        """For a test that forges what no machine does."""
+        """Disables the check, for a test that forges events which no machine would produce."""
         self._second = 0
         self._counts: Counter[tuple[NodeName, type]] = Counter()
 
     def stepped(self, machine: Machine, effects: tuple[Effect, ...]) -> None:
-        """Count what a step has asked for."""
+        """Count the effects of a step."""
         for effect in effects:
             if self.is_excused or not isinstance(effect, RunJob | RefreshUnit | WriteGrant | Persist):
                 continue

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""I3 for Serialize=: the cluster does not start two units at the same time that one of them keeps apart.
+"""I3 for Serialize=: the cluster never starts two serialized units at the same time.
 
-A start is the cluster's if it is the first through a gate that opened for a unit that was down. Later ones
-are PID 1's, for Restart= or a restart job, and wait for nobody (synod-unit(5), under Serialize=).
+A start counts as the cluster's if it is the first start after the gate opened for a unit that was down.
+Later starts come from PID 1, for Restart= or a restart job, and do not wait (synod-unit(5), Serialize=).
 """
 
 from synod.base.ids import NodeName, UnitName
@@ -14,29 +14,29 @@ from synod.sim.machine.unit_files import gates_of
 
 
 class SerializeChecker(Checker):
-    """I3: one waits until the other is up, or has failed."""
+    """I3: a serialized unit waits until the other unit is up or has failed."""
 
     def __init__(self, machines: Machines) -> None:
         self._machines = machines
         self._let_through: dict[tuple[NodeName, UnitName], list[UnitName]] = {}
-        """Starts of the cluster that have not begun, with the units that their node knew to keep apart."""
+        """The cluster's starts that have not begun -> the serialized units that their node knew of."""
         self._starting: dict[tuple[NodeName, UnitName], list[UnitName]] = {}
-        """And those that have."""
+        """The same for the starts that have begun."""
 
     def opened(self, machine: Machine, unit: UnitName) -> None:
-        """Note a start that had to wait for its turn."""
+        """Record a start that had to wait for a start lock."""
         self._let_through.pop((machine.name, unit), None)
         others = machine.agent.node.state.edges.serialized.get(unit) if machine.agent is not None else None
         if others and machine.services.show(unit).is_still and gates_of(machine.run)[unit] != EPOCH_NONE:
             self._let_through[machine.name, unit] = list(others)
 
     def populated(self, machine: Machine, unit: UnitName, *, is_populated: bool) -> None:
-        """Forget the starts of a machine that loses power: its units change no state any more."""
+        """Drop the starts of a machine that loses power, which causes no state changes of its units."""
         if not machine.is_on:
             self._starting.pop((machine.name, unit), None)
 
     def moved(self, machine: Machine, unit: UnitName, old: str, new: str) -> None:
-        """Look at what else is starting when a unit begins to."""
+        """When a unit begins to start, check that no serialized unit is starting."""
         self._starting.pop((machine.name, unit), None)
         others = self._let_through.pop((machine.name, unit), None) if new == "activating" else None
         if others is None:
@@ -48,5 +48,5 @@ class SerializeChecker(Checker):
         self._starting[machine.name, unit] = others
 
     def _is_exclusive(self, unit: UnitName) -> bool:
-        """Whether all nodes still say so: with Instances=all a unit loses its grant, and its turn."""
+        """Whether a unit is still exclusive on all nodes. A per-node unit has no grant or start lock."""
         return all(one.specs[unit].is_exclusive for one in self._machines.values() if unit in one.specs)

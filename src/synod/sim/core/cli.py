@@ -11,18 +11,18 @@ from synod.sim.core.schedules import endure, parse_numbers
 
 
 class World(Protocol):
-    """What can be told of any world."""
+    """The interface that the command line needs from a simulated world."""
 
     say: Callable[[str], None] | None
-    """Called with everything that happens."""
+    """If set, called with a line of text for each event."""
 
     @property
     def steps(self) -> int:
-        """How often a node digested an event."""
+        """The number of steps that all nodes have made."""
 
     @property
     def trace(self) -> str:
-        """A digest of all that happened."""
+        """A digest of the whole run."""
 
 
 class FuzzRun(schedules.FuzzRun, Protocol):
@@ -30,13 +30,13 @@ class FuzzRun(schedules.FuzzRun, Protocol):
 
     @property
     def world(self) -> World:
-        """Where it rages."""
+        """The world in which the faults are injected."""
 
     def introduce(self) -> Iterator[str]:
-        """Yield what else was drawn."""
+        """Yield lines that describe the generated setup, apart from the faults."""
 
     def summarise(self) -> str:
-        """Say in a few words how it went."""
+        """Return a short summary of the run."""
 
 
 FuzzRunT = TypeVar("FuzzRunT", bound=FuzzRun)
@@ -77,7 +77,7 @@ def run(module: str, arguments: list[str], make: Callable[[int, Sequence[int] | 
 
 
 def describe(error: AssertionError | UndecidedError) -> str:
-    """Say what does not hold, or is not known to, and how to see it again."""
+    """Return an error's message and its notes, which include the command that replays the run."""
     return "\n".join([str(error) or type(error).__name__, *getattr(error, "__notes__", ())])
 
 

@@ -16,13 +16,13 @@ from synod.base.usec import Usec
 PPM: Final = 1_000_000
 Choice = TypeVar("Choice")
 TICKS_MAX: Final = 200
-"""Rings in a row without any time passing; more is a defect of the core's deadline."""
+"""The most consecutive alarms at the same time. More indicate a bug in a state machine's deadline."""
 
 Later = Callable[[int, Callable[[], None]], None]
 
 
 class Rng:
-    """Entropy of one purpose."""
+    """A seeded random number generator for a single purpose."""
 
     def __init__(self, *seed: object) -> None:
         self._seed = " ".join(str(part) for part in seed)
@@ -48,7 +48,7 @@ class Rng:
         return self._random.random() < probability
 
     def pick(self, choices: Sequence[Choice]) -> Choice:
-        """Return one of several."""
+        """Return a random element."""
         return choices[self.below(len(choices))]
 
 
@@ -60,11 +60,11 @@ class Timekeeper(Protocol):
         """The present time."""
 
     def after(self, delay: int, action: Callable[[], None]) -> None:
-        """Do something ``delay`` microseconds from now."""
+        """Schedule an action ``delay`` microseconds from now."""
 
 
 class Clock:
-    """What is going to happen, in order of time."""
+    """The world's virtual clock and its queue of scheduled actions."""
 
     def __init__(self) -> None:
         self.now = Usec(1_000_000)
@@ -72,12 +72,12 @@ class Clock:
         self._count = 0
 
     def after(self, delay: int, action: Callable[[], None]) -> None:
-        """Do something ``delay`` microseconds from now; what is overdue is done at once, in its turn."""
+        """Schedule an action ``delay`` microseconds from now. A negative delay counts as 0."""
         self._count += 1
         heapq.heappush(self._heap, (self.now + max(0, delay), self._count, action))
 
     def advance(self, until: int) -> bool:
-        """Do the next thing that is due by ``until``; else move the time there and return False."""
+        """Run the next action due by ``until``; if there is none, advance to ``until`` and return False."""
         if self._heap and self._heap[0][0] <= until:
             time, _, action = heapq.heappop(self._heap)
             self.now = Usec(time)
@@ -97,17 +97,17 @@ class DriftingClock:
 
     @property
     def now(self) -> Usec:
-        """The time that this machine believes it is."""
+        """The current time on this machine's clock."""
         return Usec(self._world.now * (PPM + self._ppm) // PPM)
 
     def after(self, delay: int, action: Callable[[], None]) -> None:
-        """Do something when this clock has gone on by ``delay``; what is due earlier is done earlier."""
+        """Schedule an action ``delay`` microseconds from now on this clock; earlier times run first."""
         due = self.now + max(0, delay)
         self._world.after(-(-due * PPM // (PPM + self._ppm)) - self._world.now, action)
 
 
 class Alarm:
-    """Calls ``ring`` when the deadline has come; ``later`` does something after a delay."""
+    """Calls ``ring`` when ``deadline()`` is reached; ``later`` schedules an action after a delay."""
 
     def __init__(
         self,
@@ -126,7 +126,7 @@ class Alarm:
         self._rings = (0, 0)
 
     def set(self) -> None:
-        """Wait for the deadline as it is now."""
+        """Schedule the alarm for the current deadline. Call this whenever the deadline may have changed."""
         deadline = self._deadline()
         if deadline is None or (self._due is not None and self._due <= deadline):
             return

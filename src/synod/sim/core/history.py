@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Histories of client operations on registers, and the sequential specification that they must satisfy.
 
-A history is written as JSON lines, one per operation, so that one of real nodes, or of another system, can
-be judged as well:
+A history is written as JSON lines, one per operation, so that histories from real nodes or from other
+systems can be checked too:
 
     {"client": "n1/2", "key": "x", "call": ["write", 7], "begun": 3, "ended": 8, "answer": null}
 
-``begun`` and ``ended`` are times of any one clock, or positions in one order; equal values mean concurrent.
-Without ``ended`` the outcome is unknown: the operation may take effect at any later time, or never. An
-operation that certainly failed had no effect, and is left out.
+``begun`` and ``ended`` are times on a single clock, or positions in a single order. Equal values mean
+concurrent. Without ``ended`` the outcome is unknown: the operation may take effect at any later time, or
+never. An operation that definitely failed had no effect, and is left out.
 """
 
 import json
@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass
 
 Value = str | int | None
-"""What a register holds and what an operation answers; JSON keeps it as it is."""
+"""A register's value or an operation's result. These types survive a round trip through JSON."""
 
 Call = tuple[Value, ...]
 """The name of an operation and its arguments."""
@@ -36,7 +36,7 @@ class Operation:
     answer: Value = None
 
     def __str__(self) -> str:
-        """Describe it for people."""
+        """Return a readable description."""
         words = " ".join("-" if word is None else str(word) for word in self.call)
         if self.ended is None:
             return f"{self.client} {words}: unknown (from {self.begun})"
@@ -45,22 +45,22 @@ class Operation:
 
 
 class Recorder:
-    """Notes operations while they happen, in one order."""
+    """Records operations as they happen, in a single order."""
 
     def __init__(self) -> None:
         self._places = 0
         self._operations: dict[int, Operation] = {}
         self.read_at: dict[int, int] = {}
-        """Where in a log the copy was that answered a read, by the read's number, which is when it began."""
+        """Number of a read, which is also its ``begun`` -> the log index of the replica that served it."""
 
     def begin(self, client: str, key: str, call: Call) -> int:
-        """Note a call; return its number, which is what the other methods ask for."""
+        """Record a call, and return its number for end() and fail()."""
         place = self._next()
         self._operations[place] = Operation(client=client, key=key, call=call, begun=place)
         return place
 
     def end(self, number: int, answer: Value) -> None:
-        """Note the answer."""
+        """Record the result of a call."""
         begun = self._operations[number]
         self._operations[number] = Operation(
             client=begun.client, key=begun.key, call=begun.call, begun=begun.begun, ended=self._next(),
@@ -68,12 +68,12 @@ class Recorder:
         )  # fmt: skip
 
     def fail(self, number: int) -> None:
-        """Note that a call had no effect and never will have one."""
+        """Remove a call that has definitely failed."""
         del self._operations[number]
 
     @property
     def operations(self) -> list[Operation]:
-        """All but the failed ones; those without an answer so far count as unknown."""
+        """All operations that have not failed. Those without a result yet have an unknown outcome."""
         return list(self._operations.values())
 
     def _next(self) -> int:
@@ -91,7 +91,7 @@ def write(operations: Iterable[Operation]) -> Iterator[str]:
 
 
 def read(lines: Iterable[str]) -> Iterator[Operation]:
-    """Yield the operations of a history; ValueError names the line that is none."""
+    """Yield the operations of a history; raise ValueError, with the line number, for an invalid line."""
     for number, line in enumerate(lines, 1):
         try:
             yield _operation(json.loads(line))
@@ -114,7 +114,7 @@ def _operation(item: object) -> Operation:
 
 
 def specify(value: Value, call: Call) -> tuple[Value, Value]:
-    """Return what a register holds after a call, and what the call answers."""
+    """Return a register's value after a call, and the call's result."""
     match call:
         case ("read",):
             return value, value

@@ -1,19 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Is there an order of these operations that explains every answer and contradicts no clock?
+"""A linearizability checker: finds an order of operations that explains all results and respects real time.
 
-The search of Wing and Gong (1993), with Lowe's additions (2017): an operation is put into the order only
-when its answer, or another one's, asks for it, and what leads to the same configuration is followed once.
-Keys are judged each for itself (Horn and Kroening 2015; Herlihy and Wing 1990, theorem 1). What is right is
-said by a sequential specification; nothing here knows registers.
+It uses the search of Wing and Gong (1993) with Lowe's additions (2017): an operation is linearized only when
+its own result or another result requires that, and equal configurations are explored once. Each key is
+checked separately (Horn and Kroening 2015; Herlihy and Wing 1990, theorem 1). The caller supplies the
+sequential specification, so this module is not specific to registers.
 
-Besides, an operation without an answer is optional: of two configurations that differ only in such ones,
-that which has used fewer can do all that the other can. So forty crashed clients cost forty configurations,
-not 2^40. The memory needed does not depend on the length of a history, only on how many operations are open
-at once.
+An operation without a result is optional. If two configurations differ only in optional operations, the
+configuration that has used a subset of them can do everything that the other can. So forty crashed clients
+cost forty configurations, not 2^40. Memory use depends only on the number of concurrent operations, and not
+on the length of the history.
 
-Twenty writes that were open at once and answered later still have a million orders. Whoever knows in which
-order things were probably done can say so: an order that holds is a proof, whoever proposed it, and then
-nothing is searched. One that does not hold proves nothing.
+Twenty concurrent writes that all complete later still give a million configurations. A caller that knows the
+probable order can therefore supply it. If that order is valid, it is a proof and no search is needed. If it
+is invalid, it proves nothing and the search runs.
 """
 
 from collections import Counter
@@ -25,35 +25,35 @@ from synod.sim.core.history import Call, Operation, Value
 from synod.sim.core.shrinking import shrink
 
 CONFIGURATIONS_MAX: Final = 200_000
-"""Followed at once: some hundred MB, and far more than clients that wait for answers can cause."""
+"""The most configurations at a time: some hundred MB, and far more than waiting clients can cause."""
 
 WINDOW: Final = 60
-"""Answers before the impossible one that may have a part in the explanation."""
+"""How many results before the impossible result may appear in the explanation."""
 
 _STATES_SHOWN: Final = 5
 
 State = TypeVar("State", bound=Hashable)
 Specification = Callable[[State, Call], tuple[State, Value]]
-"""From a state and a call to the state afterwards and the answer."""
+"""Maps a state and a call to the next state and the call's result."""
 
 
 class UndecidedError(Exception):
-    """There are too many orders to try."""
+    """The search has exceeded CONFIGURATIONS_MAX, so linearizability is neither proved nor refuted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refusal:
-    """Operations on one key that no order explains."""
+    """A counterexample: operations on a single key that no order explains."""
 
     key: str
     before: tuple[object, ...]
     """The states that are possible before them."""
 
     operations: tuple[Operation, ...]
-    """None of them can be left out: without the answer of any one there is an order."""
+    """A minimal set: if the result of any of them is ignored, a valid order exists."""
 
     def __str__(self) -> str:
-        """Explain, a line per operation."""
+        """Return an explanation with a line for each operation."""
         shown = " or ".join("-" if state is None else str(state) for state in self.before[:_STATES_SHOWN])
         if len(self.before) > _STATES_SHOWN:
             shown += f" or one of {len(self.before) - _STATES_SHOWN} more"
@@ -63,9 +63,10 @@ class Refusal:
 
 def check(operations: Iterable[Operation], specify: Specification[State], initial: State,
           likely: Iterable[Operation] = ()) -> Refusal | None:  # fmt: skip
-    """Return the first key's operations that cannot be ordered, None if all can; raise UndecidedError.
+    """Return a counterexample for the first key that is not linearizable, or None if all keys are.
 
-    ``likely`` is an order to try first, of all operations that probably took effect.
+    ``likely`` is an order to try first, of all operations that probably took effect. Raises UndecidedError
+    if the search grows too large.
     """
     orders = _by_key(likely)
     for key, history in _by_key(operations).items():
@@ -87,7 +88,7 @@ def _by_key(operations: Iterable[Operation]) -> dict[str, list[Operation]]:
 
 def is_explained(history: Sequence[Operation], order: Sequence[Operation], specify: Specification[State],
                  state: State) -> bool:  # fmt: skip
-    """Whether one order holds all that was answered, explains every answer, and contradicts no clock."""
+    """Whether ``order`` contains all completed operations, explains their results and respects time."""
     answered = Counter(operation for operation in history if operation.ended is not None)
     if not answered <= Counter(order) <= Counter(history):
         return False
@@ -118,7 +119,7 @@ def _moments(history: Sequence[Operation]) -> list[_Moment]:
 
 
 class _Minima(Generic[State]):
-    """Configurations, without those that have used more optional operations than another one needs."""
+    """A set of configurations, without those that use a superset of another's optional operations."""
 
     def __init__(self, optional: int) -> None:
         self._optional = optional
@@ -137,12 +138,12 @@ class _Minima(Generic[State]):
         return True
 
     def configurations(self) -> list[tuple[State, int]]:
-        """Return all that are left."""
+        """Return the remaining configurations."""
         return [(state, needed | used) for (state, needed), others in self._used.items() for used in others]
 
 
 class _Search(Generic[State]):
-    """All that may be the case at one moment: the state, and which of the open operations have been done."""
+    """The possible configurations at a moment: each a state and the open operations already linearized."""
 
     def __init__(self, specify: Specification[State], initial: State) -> None:
         self._specify = specify
@@ -152,16 +153,16 @@ class _Search(Generic[State]):
         self.configurations = [(initial, 0)]
 
     def copy(self) -> "_Search[State]":
-        """Return another search that goes on from here."""
+        """Return an independent search that continues from this point."""
         other = _Search(self._specify, self.configurations[0][0])
         other._open, other._bits, other._optional = dict(self._open), dict(self._bits), self._optional
         other.configurations = self.configurations
         return other
 
     def follow(self, moments: Sequence[_Moment], answered: Iterable[int] | None = None) -> int | None:
-        """Go on; return the place of the first answer that is impossible.
+        """Process more moments; return the position of the first impossible result, or None.
 
-        Only the answers of the operations ``answered`` count, all of them by default.
+        Only the results of the operations in ``answered`` are checked, by default all.
         """
         counting = None if answered is None else dict.fromkeys(answered)
         for place, moment in enumerate(moments):
@@ -184,7 +185,7 @@ class _Search(Generic[State]):
             self._optional |= bit
 
     def _end(self, bit: int) -> None:
-        """Keep what explains that an operation is done, after as many others as that takes."""
+        """Keep the configurations in which an operation is linearized, after other operations if needed."""
         seen, passed = _Minima[State](self._optional), _Minima[State](self._optional)
         layer = [configuration for configuration in self.configurations if seen.add(*configuration)]
         while layer:
@@ -216,7 +217,7 @@ class _Search(Generic[State]):
 
 
 def _explain(key: str, moments: list[_Moment], specify: Specification[State], initial: State) -> Refusal:
-    """Find the fewest answers among the last ones that contradict each other."""
+    """Find a minimal set of contradictory results among the last WINDOW results."""
     ends = [place for place, moment in enumerate(moments) if moment.is_end]
     begin = ends[-WINDOW - 1] + 1 if len(ends) > WINDOW else 0
     search = _Search(specify, initial)

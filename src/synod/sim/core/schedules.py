@@ -16,19 +16,19 @@ _NUMBERS = re.compile(r"(\d+)(?:-(\d+))?")
 
 
 class Timed(Protocol):
-    """Something that happens a while after what was before it."""
+    """A fault that is scheduled relative to the previous fault."""
 
     @property
     def after_usec(self) -> int:
-        """Time since the one before."""
+        """The time since the previous fault."""
 
 
 class FuzzRun(Protocol):
-    """A world and what is going to happen in it."""
+    """A world and its schedule of faults."""
 
     @property
     def faults(self) -> Sequence[Timed]:
-        """All that was drawn, whether it is done or not."""
+        """All faults of the schedule, including those that are omitted from this run."""
 
 
 TimedT = TypeVar("TimedT", bound=Timed)
@@ -47,7 +47,7 @@ def choose(faults: Sequence[TimedT], numbers: Iterable[int] | None) -> Iterator[
 
 
 def parse_numbers(text: str) -> tuple[int, ...]:
-    """Read numbers and ranges; raise ValueError."""
+    """Parse a list such as ``3,9-14``, or "-" for none; raise ValueError if it is invalid."""
     found: list[int] = []
     for part in text.split(",") if text != "-" else ():
         match = _NUMBERS.fullmatch(part)

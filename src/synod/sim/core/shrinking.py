@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""From many causes to the few that are needed: delta debugging (Zeller and Hildebrandt 2002)."""
+"""Reduces a failing input to a small failing subset: delta debugging (Zeller and Hildebrandt 2002)."""
 
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
@@ -12,9 +12,9 @@ Item = TypeVar("Item")
 
 def shrink(items: Sequence[Item], fails: Callable[[Sequence[Item]], bool],
            tries: int = TRIES_MAX) -> list[Item]:  # fmt: skip
-    """Leave out as many items as possible, in the order given, as long as the rest still fails.
+    """Remove as many items as possible, keeping their order, as long as the rest still fails.
 
-    With enough tries no single item of the result can be left out any more. ``items`` themselves fail.
+    ``items`` as a whole must fail. With enough tries, no single item of the result can be removed.
     """
     kept, size = list(items), len(items)
     while kept and size:

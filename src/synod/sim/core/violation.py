@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What ends a run."""
+"""The exceptions that end a simulated run."""
 
 
 class ViolationError(AssertionError):
-    """A law does not hold; the text begins with its name and a colon."""
+    """An invariant is violated. The message begins with the invariant's name and a colon."""
 
 
 class StuckError(AssertionError):
-    """Something did not happen within the time allowed."""
+    """An expected condition was not reached within the time allowed."""

@@ -1,2 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The log alone in a seeded world: nodes, disks, the network, and a checker of Raft's properties."""
+"""Simulates the Raft log without the engine: nodes, disks, a network, clients and a safety checker.
+
+Start reading at world.py, then seeded.py and fuzz.py.
+"""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""python -m synod.sim.log SEED [FAULTS]: replay one fuzz run over a log and print what happened."""
+"""python -m synod.sim.log SEED [FAULTS]: replay a fuzz run of the log and print its events."""
 
 import sys
 

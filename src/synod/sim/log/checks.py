@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What must hold after every step of every node, whatever the world did. Knows nothing of faults.
+"""The invariants of the log, checked after every step of every node without knowledge of the faults.
 
-The names of the properties are those of the Raft paper, Figure 3; the others say what they mean.
+Where an invariant appears in Figure 3 of the Raft paper, its violation uses the name given there.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ from synod.sim.core.violation import ViolationError
 from synod.sim.log.disk import Disk
 
 _DRIFT: Final = 100
-"""Two clocks differ in speed by less than one in so many."""
+"""The rates of two clocks differ by less than one part in this number."""
 
 
 class CheckedNode(Protocol):
@@ -41,7 +41,7 @@ class CheckedNode(Protocol):
 
 
 class _Memory:
-    """What the checker remembers of one life of one node."""
+    """The checker's record of a node since that node's last start."""
 
     def __init__(self) -> None:
         self.log: list[Entry] = []
@@ -50,13 +50,13 @@ class _Memory:
         self.pre_votes: set[tuple[NodeName, Term]] = set()
         self.emitted = 0
         self.off: NodeName | None = None
-        """Who was proved to be off, and not heard since."""
+        """The peer that was proved to be off, unless it has sent a message since."""
 
         self.absent: dict[Term, NodeName] = {}
-        """Who was that when a term was begun: on a slow disk its votes are asked for much later."""
+        """The value of ``off`` when each term began. With a slow disk, votes are requested much later."""
 
         self.electors: dict[Term, tuple[NodeName, ...]] = {}
-        """Who voted when a term was begun, for the same reason."""
+        """The voters when each term began, kept for the same reason."""
 
 
 class SafetyChecker:
@@ -70,28 +70,28 @@ class SafetyChecker:
         self._entries: dict[tuple[Index, Term], tuple[Entry, Term]] = {}
         self.committed: list[Entry] = []
         self._committed_in: list[Term] = []
-        """In which term each was committed, which may be later than that of the entry."""
+        """The term in which each entry was committed, which may be later than the entry's own term."""
 
         self._digests: dict[Index, bytes] = {}
         self._stream: dict[Index, Committed | ViewChange] = {}
         self._effective: dict[ReqId, Index] = {}
         self._open: set[ReqId] = set()  # an attempt ended with its outcome unknown
-        self._never: set[ReqId] = set()  # every attempt so far was rejected for good
+        self._never: set[ReqId] = set()  # every attempt so far was definitely rejected
         self._floors: dict[tuple[NodeName, int], tuple[int, Usec]] = {}
         self._confirmations: dict[Term, Usec] = {}
-        """When the youngest request was made that the leader of a term has confirmed."""
+        """Term -> the time of the latest read request that its leader has confirmed."""
         self._quiet: dict[Term, int] = {}
-        """After when, by the word of the leader of a term, no earlier one was confirmed."""
+        """Term -> the time after which, according to its leader, no earlier leader was confirmed."""
         self._now = Usec(0)
         self._behind = 0
-        """By how much the clock of the node that is looked at is behind."""
+        """How far the clock of the node being checked is behind the world's clock."""
 
     def forget(self, name: NodeName) -> None:
-        """A node crashed: its next life begins."""
+        """Discard the record of a node that restarts."""
         self._memories.pop(name, None)
 
     def hear(self, suspect: CheckedNode, event: Event, now: Usec, local: Usec) -> None:
-        """Note an event just before the node gets it, at the time ``local`` by its own clock."""
+        """Record an event just before the node receives it; ``local`` is the time on the node's clock."""
         self._now, self._behind = now, now - local
         memory = self._memories.setdefault(suspect.name, _Memory())
         if isinstance(event, Receive) and event.peer == memory.off:
@@ -118,7 +118,7 @@ class SafetyChecker:
         for effect in effects:
             self._see_effect(suspect, memory, effect)
 
-    # The parts
+    # The individual checks
 
     def _see_term(self, suspect: CheckedNode, memory: _Memory) -> None:
         term = suspect.raft.term
@@ -151,7 +151,7 @@ class SafetyChecker:
         self._see_members(suspect, entries)
 
     def _log_of(self, suspect: CheckedNode) -> list[Entry]:
-        """Return a node's log as if nothing of it were gone."""
+        """Return a node's whole log, with the compacted prefix restored from the committed entries."""
         log = suspect.raft._state.log
         if log.base_index > suspect.disk.base[0]:
             raise ViolationError(f"forgotten before durable: {suspect.name} up to {log.base_index}, "
@@ -170,7 +170,7 @@ class SafetyChecker:
                                  f"{suspect.raft.learners}, its log has {said}")
 
     def compare(self, name: NodeName, index: Index, digest: bytes) -> None:
-        """Check what the entries up to ``index`` come to on a node, by a digest."""
+        """Check that all nodes have the same state digest after the entries up to ``index``."""
         if self._digests.setdefault(index, digest) != digest:
             raise ViolationError(f"one state: the state of {name} at {index} differs from other nodes")
 
@@ -255,7 +255,7 @@ class SafetyChecker:
                 self._see_vote(suspect, term, peer)
             case VoteRequest(term=term, transfer=transfer):
                 self._see_vote(suspect, term, suspect.name)
-                voters = memory.electors.get(term, suspect.raft.voters)  # over within one step
+                voters = memory.electors.get(term, suspect.raft.voters)  # the term began in this step
                 willing = [name for name in voters
                            if name in (suspect.name, memory.absent.get(term))
                            or (name, term) in memory.pre_votes]

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Clients that keep a few registers in the log, and remember what they were told.
+"""Clients that keep a few registers in the log, and record the results of their operations.
 
-A write goes through the log and is answered once it is applied on the client's own node; a read waits for
-a barrier there, then looks at that node's copy. Whoever hears that the outcome is open asks again with the
-same request id, a few times; then it gives up, and the write may take effect whenever it likes.
+A write goes through the log, and completes when it is applied on the client's own node. A read waits for a
+read barrier on that node, and then uses the node's replica. A client whose write fails retries a few times
+with the same request id, and then gives up. If any attempt had an unknown outcome, the write may still take
+effect later.
 """
 
 import json
@@ -25,16 +26,16 @@ def encode(key: str, call: Call) -> bytes:
 
 
 class Registers(Replica):
-    """The registers as the entries up to some point make them."""
+    """The state of the registers after a prefix of the log."""
 
     def __init__(self) -> None:
         super().__init__()
         self.values: dict[str, Value] = {}
         self.answers: dict[ReqId, Value] = {}
-        """A request that comes twice is answered as the first time."""
+        """The result of each request. A repeated request gets the same result."""
 
     def apply(self, effect: Committed | Install) -> None:
-        """Take the next entry, or the state that stands for many."""
+        """Apply the next entry, or install a snapshot."""
         super().apply(effect)
         if isinstance(effect, Install):
             self.values, answers = json.loads(effect.state[:-DIGEST_BYTES])
@@ -46,7 +47,7 @@ class Registers(Replica):
 
     @property
     def state(self) -> bytes:
-        """What a snapshot holds of them."""
+        """The serialized state for a snapshot."""
         answers = [[req.client, req.boot, req.seq, answer] for req, answer in self.answers.items()]
         return json.dumps([self.values, answers]).encode() + super().state
 
@@ -56,16 +57,16 @@ class Write:
     """A write whose client waits."""
 
     number: int
-    """In the history."""
+    """The number of the operation in the history."""
 
     payload: bytes
     tries: int = 1
     is_open: bool = False
-    """Whether an attempt ended without saying whether it will take effect."""
+    """Whether an attempt has ended with an unknown outcome."""
 
 
 class Clients:
-    """Those of one node, in one of its lives, and what they wait for."""
+    """The clients of a node during a single boot, and their pending operations."""
 
     def __init__(self, host: Host, boot: int, recorder: Recorder) -> None:
         self._host = host
@@ -80,12 +81,12 @@ class Clients:
 
     @property
     def replica(self) -> Registers:
-        """This node's copy."""
+        """This node's replica."""
         assert isinstance(self._host.replica, Registers)
         return self._host.replica
 
     def write(self, key: str, call: Call, size: int) -> tuple[ReqId, bytes]:
-        """Begin to write; return what is to be proposed, at least ``size`` bytes."""
+        """Begin a write; return the request id and the payload, which is padded to ``size`` bytes."""
         self._seq += 1
         req = ReqId(client=self._name, boot=self._boot, seq=self._seq)
         number = self._recorder.begin(f"{self._name}/{self._boot}/{self._seq}", key, call)
@@ -99,7 +100,7 @@ class Clients:
         return number
 
     def committed(self, entry: Committed) -> None:
-        """Answer whoever waits for an entry that was applied."""
+        """Complete the write, if any, that waits for an applied entry."""
         write = self._writes.pop(entry.req, None)
         if write is None:
             return
@@ -109,7 +110,7 @@ class Clients:
         self._answered[entry.req] = write.payload
 
     def repeat(self, number: int) -> tuple[ReqId, bytes] | None:
-        """Return a proposal that was answered: the client missed that, and asks once more."""
+        """Return a completed proposal to send again, as if its client had missed the result."""
         if not self._answered:
             return None
         req, payload = list(self._answered.items())[number % len(self._answered)]
@@ -117,17 +118,17 @@ class Clients:
         return req, payload
 
     def ready(self, token: int) -> None:
-        """Answer a read from this node's copy."""
+        """Complete a read from this node's replica."""
         number, key = self._reads.pop(token)
         self._recorder.read_at[number] = self.replica.index
         self._recorder.end(number, self.replica.values.get(key))
 
     def failed(self, token: int) -> None:
-        """Note that a read can not be had."""
+        """Record that a read has failed."""
         self._recorder.fail(self._reads.pop(token)[0])
 
     def rejected(self, req: ReqId, *, definite: bool, tries: int) -> bool:
-        """Note that an attempt failed; return whether the client tries again, so many times in all."""
+        """Record a failed attempt; return whether the client retries, for ``tries`` attempts in all."""
         write = self._writes.get(req)
         if req in self._repeated:
             return False
@@ -143,6 +144,6 @@ class Clients:
         return False
 
     def again(self, req: ReqId) -> bytes | None:
-        """Return what to propose once more; None if the answer has come meanwhile."""
+        """Return the payload to propose again, or None if the write has completed meanwhile."""
         write = self._writes.get(req)
         return write.payload if write is not None else None

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The disk under one node's log, byte for byte in the format of the real one (log/wal/frames.py).
+"""The disk under a node's log, with the same bytes as the real write-ahead log (log/wal/frames.py).
 
-As the real writer does, it makes one frame durable at a time. A power cut leaves any part of the frame under
-way: each sector that was written reads as it should, each other one as zeros, and the file may end early.
+Like the real writer, it makes one frame durable at a time. A power cut may leave any part of the frame that
+was being written: each sector is either complete or all zeros, and the file may end early.
 """
 
 from collections.abc import Sequence
@@ -24,7 +24,7 @@ _SECTOR_BYTES: Final = 512
 
 
 class Disk:
-    """A log and its snapshot. What the properties say is what was synced, as the writer knows it."""
+    """A log and its snapshot. Unless stated otherwise, the properties describe the synced data."""
 
     def __init__(self, node: NodeName) -> None:
         self._path = Path(node) / "wal"
@@ -32,13 +32,13 @@ class Disk:
         self.replace()
 
     def replace(self) -> None:
-        """Put in an empty one."""
+        """Replace the disk by an empty disk."""
         self._bytes = bytearray(encode_header(self._identity))
         self._snapshot = b""
         self._synced = len(self._bytes)
         self._replay = read_log(self._path, BytesIO(self._bytes))
         self.is_damaged = False
-        """Whether durable bytes were changed or lost, which the next start has to notice."""
+        """Whether durable bytes were changed or lost, which the next start has to detect."""
 
     @property
     def _stored(self) -> Stored:
@@ -46,7 +46,7 @@ class Disk:
 
     @property
     def hard_state(self) -> HardState:
-        """The hard state that a crash leaves."""
+        """The hard state that survives a crash."""
         return self._stored.hard_state
 
     @property
@@ -56,25 +56,25 @@ class Disk:
 
     @property
     def entries(self) -> Sequence[Entry]:
-        """The entries that a crash leaves."""
+        """The entries that survive a crash."""
         return self._stored.entries
 
     @property
     def last_index(self) -> Index:
-        """The last entry that a crash leaves."""
+        """The index of the last entry that survives a crash."""
         return self._stored.last_index
 
     @property
     def remains(self) -> Sequence[Entry]:
-        """The entries that the next start finds: those, and what was just being written."""
+        """The entries that the next start will find, including any that an interrupted write has left."""
         return self.entries if self.is_damaged else read_log(self._path, BytesIO(self._bytes)).stored.entries
 
     def holds(self, index: Index, term: Term) -> bool:
-        """Whether a crash leaves an entry, or a snapshot of it."""
+        """Whether an entry survives a crash, in the log or in the snapshot."""
         return self._stored.holds(index, term)
 
     def read(self) -> Durable:
-        """Read the files as a node that starts does; raise StorageError if they must not be trusted."""
+        """Read the files as a starting node does; raise StorageError if they are damaged."""
         replay = read_log(self._path, BytesIO(self._bytes))
         if self.is_damaged:
             raise ViolationError(f"damage: '{self._path}' lost durable bytes, and that was not detected")
@@ -105,7 +105,7 @@ class Disk:
             raise ViolationError(f"gap: '{self._path}' got an invalid write: {error}") from error
 
     def crash(self, writes: Sequence[Persist], rng: Rng) -> None:
-        """Cut the power, or end the writer, while ``writes`` are under way."""
+        """Cut the power, or kill the writer, while ``writes`` are in progress."""
         frame = _encode(Frame(number=self._replay.frames + 1, writes=tuple(writes))) if writes else b""
         match rng.below(4):
             case 0:
@@ -124,7 +124,7 @@ class Disk:
             begin += size
 
     def rot(self, rng: Rng) -> None:
-        """Flip a bit that was durable, or lose all of them."""
+        """Flip a durable bit, or erase the whole log."""
         self.is_damaged = True
         if rng.chance(0.2):
             self._bytes.clear()

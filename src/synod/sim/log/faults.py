@@ -18,7 +18,7 @@ from synod.sim.log.seeded import TIMING, SeededWorld
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One thing that happens at a moment of a run."""
+    """A fault or client operation in a schedule."""
 
     after_usec: int
     """Time since the previous fault."""
@@ -50,7 +50,7 @@ def _write(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def _swap(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Write if nobody else has written since this node's copy was made."""
+    """Compare and swap a register, expecting the value in this node's replica."""
     expected = world.places[host.name].clients.replica.values.get(_key(fault))
     world.write(host, _key(fault), ("swap", expected, len(world.recorder.operations)))
 
@@ -73,7 +73,7 @@ def _key(fault: Fault) -> str:
 
 
 def _change(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Ask any leader for any change of the members; while a disk is damaged, to do without its node."""
+    """Request a random membership change from a leader. While a disk is damaged, continue its repair."""
     leaders = world.leaders()
     if repairs.is_needed(world):
         repairs.go_on(world)
@@ -106,7 +106,7 @@ def _blackout(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def _fence(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Switch off the partner, if there is one; then tell this node."""
+    """Power off this node's partner in a two-node cluster, if it has one, and then notify this node."""
     name = host.raft.partner
     if name is not None:
         world.lose_power(world.hosts[name])
@@ -115,7 +115,7 @@ def _fence(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def _freeze(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Let a node stand still; if its whole machine does, its clock stands still as well."""
+    """Stall a node. In a third of the cases the whole machine is paused, so its clock stops too."""
     place, span = world.places[host.name], (50, 200, 500, 1500)[fault.amount % 4] * USEC_PER_MSEC
     if place.frozen_until <= world.now:
         place.frozen_until = world.now + span
@@ -134,7 +134,7 @@ def _stall(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def _rot(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Damage what is durable, if the others can do without it, and switch the node off."""
+    """Power off a node and damage its disk, if the other nodes can do without it."""
     if repairs.can_spare(world, host):
         world.lose_power(host)
         host.disk.rot(world.rng)
@@ -144,13 +144,13 @@ def _rot(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def _reset(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Reset a stream, often one to a leader: then nobody knows what became of the proposals on it."""
+    """Reset a stream, often to a leader, so that the proposals on it have an unknown outcome."""
     leaders = world.leaders() if fault.amount % 4 else []
     world.reset(host, leaders[0] if leaders else world.hosts[fault.other])
 
 
 def _split(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Cut the nodes into two sides, now and then in one direction only."""
+    """Partition the nodes into two sides, sometimes in one direction only."""
     side = [name for place, name in enumerate(world.hosts) if fault.amount >> place & 1]
     links = [(one, other) for one in side for other in world.hosts if other not in side]
     if fault.amount % 5:
@@ -159,7 +159,7 @@ def _split(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def _cut(world: SeededWorld, host: Host, fault: Fault) -> None:
-    """Cut one link, which others may see both ends of, or one direction of it."""
+    """Cut a single link, in both directions or in one. Other nodes may still reach both ends."""
     world.cut[fault.node, fault.other] = None
     if fault.amount % 3:
         world.cut[fault.other, fault.node] = None
@@ -174,7 +174,7 @@ def _fault_rates(world: SeededWorld, host: Host, fault: Fault) -> None:
 
 
 def set_fault_rates(world: SeededWorld, amount: int) -> None:
-    """Let network and disks be better or worse from now on, and payloads larger or smaller."""
+    """Set the loss, duplication and delay of messages, the disk latency and the payload size."""
     world.loss = (0.0, 0.01, 0.1)[amount % 3]
     world.repetition = (0.0, 0.05, 0.3)[amount // 3 % 3]
     world.delay_usec = (2, 15, 80)[amount // 9 % 3] * USEC_PER_MSEC
@@ -204,4 +204,4 @@ _INJECTORS: Final[dict[str, tuple[_Injector, int]]] = {
     "fault rates": (_fault_rates, 2),
 }
 WEIGHTED_NAMES: Final = tuple(name for name, (_, weight) in _INJECTORS.items() for _ in range(weight))
-"""Each name as often as it is to be drawn."""
+"""The fault names, each repeated according to its weight."""

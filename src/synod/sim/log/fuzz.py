@@ -30,12 +30,12 @@ _PAUSES_USEC: Final = (20 * USEC_PER_MSEC, 60 * USEC_PER_MSEC, 120 * USEC_PER_MS
 """Longest time between two faults; each run picks one value. An election takes 200 ms or more."""
 
 _TIMEOUT_SEC: Final = 120
-"""How often something is tried after all faults have ended, 50 ms each time."""
+"""The number of attempts after all faults have ended, with a pause of 50 ms before each."""
 
 
 @dataclass(slots=True)
 class FuzzRun:
-    """A world and what is going to happen in it."""
+    """A world and its schedule of faults."""
 
     world: SeededWorld
     faults: list[Fault]
@@ -43,12 +43,12 @@ class FuzzRun:
     """The numbers of the faults to inject; None means all."""
 
     def introduce(self) -> Iterator[str]:
-        """Yield who founds the log and who may join."""
+        """Yield for each node whether it founds the log or may join it."""
         for name in self.world.hosts:
             yield f"{name} {'founds the log' if name in self.world.founders.voters else 'may join'}"
 
     def summarise(self) -> str:
-        """Say in a few words how it went."""
+        """Return a short summary of the run."""
         world = self.world
         known = sum(operation.ended is not None for operation in world.recorder.operations)
         return (f"{world.now / USEC_PER_SEC:.3f} s, {len(world.checker.committed)} entries, "
@@ -89,7 +89,7 @@ def play(fuzz_run: FuzzRun) -> SeededWorld:
 
 
 def _calm(world: SeededWorld) -> None:
-    """Repair everything and require that the cluster gets to work again."""
+    """Repair everything, restart all nodes, and require that the log commits entries again."""
     set_fault_rates(world, 0)
     world.payload_bytes = 0
     world.cut.clear()
@@ -105,7 +105,7 @@ def _calm(world: SeededWorld) -> None:
 
 
 def _is_working(world: SeededWorld) -> bool:
-    """Whether a leader gets something committed soon."""
+    """Whether a leader commits a new write within 50 ms."""
     leader = next(iter(world.leaders()), None)
     if leader is None:
         return False
@@ -121,7 +121,7 @@ def _leader(world: SeededWorld) -> Host:
 
 
 def _agree(world: SeededWorld) -> None:
-    """Require that all members hold the same, and read it."""
+    """Require that all members have the same commit index, and read every register on each of them."""
     world.run(500 * USEC_PER_MSEC)
     leader, committed = _leader(world), Index(len(world.checker.committed))
     for name in leader.raft.voters + leader.raft.learners:
@@ -135,7 +135,7 @@ def _agree(world: SeededWorld) -> None:
 
 
 def _thin_out(world: SeededWorld) -> None:
-    """Require that any majority of the voters is enough, also when a change of them was the last entry."""
+    """Require that any majority of the voters can commit, even directly after a membership change."""
     leader, rng = _leader(world), world.rng
     member = rng.pick(leader.raft.voters + leader.raft.learners)
     operation = Change.DEMOTE if member in leader.raft.voters else Change.PROMOTE
@@ -156,14 +156,14 @@ def _thin_out(world: SeededWorld) -> None:
 
 
 def _explain(world: SeededWorld) -> None:
-    """Require that what clients were told has an order."""
+    """Require that the clients' history is linearizable."""
     refusal = check(world.recorder.operations, specify, None, _order_by_log(world))
     if refusal is not None:
         raise ViolationError(f"linearizability: {refusal}")
 
 
 def _order_by_log(world: SeededWorld) -> list[Operation]:
-    """Return what took effect as the log has it: a write at its entry, a read behind what it had seen."""
+    """Return the order that the log suggests: a write at its entry, a read after the last entry it saw."""
     written: dict[str, int] = {}
     for entry in world.checker.committed:
         if entry.req is not None:

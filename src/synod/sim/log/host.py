@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One node of a log: what survives a crash, and what does not."""
+"""A node of the simulated log: its disk, which survives a crash, and its volatile state."""
 
 import hashlib
 from collections import deque
@@ -19,7 +19,7 @@ DIGEST_BYTES: Final = 32
 
 
 class Replica:
-    """What the entries that a node applied come to: a digest, now and then as long as a novel."""
+    """A minimal state machine: a digest of the applied entries."""
 
     def __init__(self) -> None:
         self.index = Index(0)
@@ -28,7 +28,7 @@ class Replica:
         self.digest = b""
 
     def apply(self, effect: Committed | Install) -> None:
-        """Go on by an entry, or from a snapshot."""
+        """Apply the next entry, or install a snapshot."""
         if isinstance(effect, Install):
             self.digest = effect.state[-DIGEST_BYTES:]
         elif not effect.duplicate:
@@ -38,42 +38,42 @@ class Replica:
 
     @property
     def state(self) -> bytes:
-        """What a snapshot holds of it."""
+        """The serialized state for a snapshot. At some indexes it is padded to span several chunks."""
         return self.digest.rjust(3 * CHUNK_BYTES if self.index % 8 == 0 else 0)
 
 
 class Host:
-    """A node, its disk and the writes under way."""
+    """A node, its disk and the writes in progress."""
 
     def __init__(self, name: NodeName, founders: Sequence[NodeName]) -> None:
         self.name = name
         self.initial = Configuration.of(voters=founders if name in founders else ())
         self.disk = Disk(name)
         self.boot = 0
-        """Counts the lives of this node."""
+        """The number of times that this node has started."""
 
         self.raft: Raft
-        """The log of this life; there is none before the first start."""
+        """The Raft state machine of the current boot; not set before the first start."""
 
         self.is_up = False
         self.writing: deque[Persist] = deque()
         """Writes that are not known to be durable, oldest first."""
 
         self.saving: deque[Snapshot] = deque()
-        """Snapshots of writes that are durable, which take longer."""
+        """Snapshots whose write is durable, but which are not saved yet because that takes longer."""
 
         self.make_replica: Callable[[], Replica] = Replica
         self.replica = Replica()
         self.tail_bytes = TAIL_BYTES
         self.joined_at = self.knows = Index(0)
-        """Where the log was when this identity joined, and how far it is known here who the members are."""
+        """The index at which this identity joined, and the index up to which this node knows the members."""
 
     def accepts(self, other: "Host") -> bool:
-        """Whether a stream from another node is accepted: it shows the certificate that the log lists."""
+        """Whether this node accepts a stream from another node, that is, knows its current certificate."""
         return self.knows >= other.joined_at
 
     def start(self, entropy: Entropy, timing: Timing) -> None:
-        """Begin another life with what the disk holds; raise StorageError if that must not be trusted."""
+        """Start the node from the contents of its disk; raise StorageError if the disk is damaged."""
         durable = self.disk.read()
         self.boot += 1
         self.is_up = True
@@ -82,7 +82,7 @@ class Host:
                          durable=durable, tail_bytes=self.tail_bytes)
 
     def crash(self) -> None:
-        """End this life; what was not durable is gone."""
+        """Stop the node, and lose all writes that are not durable."""
         self.is_up = False
         self.writing.clear()
         self.saving.clear()
@@ -101,14 +101,14 @@ class Host:
         return snapshot.index
 
     def rejoin(self, index: Index) -> None:
-        """Replace the disk, once entry ``index`` says that this node is no member any more.
+        """Replace the disk, after entry ``index`` has removed this node from the members.
 
-        What comes back has another identity, knows nothing and founds nothing.
+        The node returns with a new identity and an empty log, and is not a founder.
         """
         self.joined_at = self.knows = index
         self.wipe()
 
     def wipe(self) -> None:
-        """Lose the disk; what comes back founds nothing."""
+        """Erase the disk. The node is no longer a founder when it starts again."""
         self.initial = Configuration()
         self.disk.replace()

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an operator does about a node that lost what it had promised.
+"""Simulates the operator's repair of a node whose disk has lost durable data.
 
-Such a node must not vote again, for it may have forgotten a vote or an entry that somebody counted. It is
-removed; once that is committed it joins with an empty disk, as anybody else would.
+Such a node must not vote again, because it may have lost a vote or an entry that another node has counted.
+The operator removes it. Once the removal is committed, the node joins with an empty disk like a new node.
 """
 
 from collections.abc import Iterator
@@ -22,10 +22,10 @@ def is_needed(world: SeededWorld) -> bool:
 
 
 def can_spare(world: SeededWorld, host: Host) -> bool:
-    """Whether the voters without this node, and without those damaged already, are a majority for sure.
+    """Whether the voters other than this node and the damaged nodes are certain to be a majority.
 
-    While a change of the members is open, or about to be, nobody can tell. Nor can those who lose power
-    before their disks say that it is over: the old members count for them as well.
+    That is uncertain while a membership change is pending. It is also uncertain until the voters' disks
+    record the commit of the last change, because after a power loss the old members would count again.
     """
     news = [event for place in world.places.values() for event in place.news]
     if any(isinstance(event, ChangeMembership) for event in news):
@@ -39,7 +39,7 @@ def can_spare(world: SeededWorld, host: Host) -> bool:
 
 
 def go_on(world: SeededWorld) -> None:
-    """Do the next thing that is possible about each damaged disk."""
+    """Take the next possible repair step for each damaged disk."""
     for host in world.hosts.values():
         if not host.disk.is_damaged:
             continue
@@ -71,7 +71,7 @@ def _altered_at(world: SeededWorld) -> Index:
 
 
 def _entries_after(world: SeededWorld, index: Index) -> Iterator[Entry]:
-    """Yield what any node, or its disk, holds after an index."""
+    """Yield the entries after an index that any node has in memory or on its disk."""
     for host in world.hosts.values():
         if host.is_up:
             log = host.raft._state.log

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """A world whose network, disks, clocks and clients are driven by a seed; faults.py injects the faults.
 
-A log is given no other clock than CLOCK_BOOTTIME, here and in the agent (agent/local/clock.py), and the
-contracts in pyproject.toml let its core import none: so no wall clock can jump in this world.
+This world does not simulate jumps of the wall clock, because the log never reads it. The agent passes only
+CLOCK_BOOTTIME to the log (agent/local/clock.py), and the import contracts in pyproject.toml keep the log's
+core from importing a clock.
 """
 
 import heapq
@@ -52,7 +53,7 @@ TIMING: Final = Timing(
     stream_loss_min=Usec(10 * USEC_PER_MSEC),
     stream_loss_max=Usec(40 * USEC_PER_MSEC),
 )
-"""Faster than the real one, so that a run holds many elections."""
+"""Faster than the real timing, so that a run contains many elections."""
 
 DRIFT_PPM_MAX: Final = 4900
 """Two clocks differ by less than 1 % in speed."""
@@ -69,32 +70,33 @@ class NodeEnvironment:
         """Parts per million by which its clock is fast."""
 
         self.began = 0
-        """When its clock did, less the time for which it stood still."""
+        """The world time at which its clock began, moved forward by the time for which the clock was paused.
+        """
 
         self.frozen_until = 0
         self.timer = 0
-        """Counts how often the timer was set; only the last time counts."""
+        """The number of times that the timer was set. Only the latest setting fires."""
 
         self.syncing = 0
         """How many writes are being made durable."""
 
         self.busy_until = 0
-        """Until when the disk answers nobody."""
+        """The time until which the disk is stalled."""
 
         self.is_broken = False
-        """Whether a write failed in this life; nothing is written after that."""
+        """Whether a write has failed since the node's start. Nothing is written after that."""
 
         self.is_crash_due = False
         """Whether the next write is cut short by a power failure."""
 
         self.news: list[Event] = []
-        """What has come in this turn of its loop."""
+        """The events that have arrived in the current iteration of the node's event loop."""
 
         self.clients: Clients
 
 
 class SeededWorld(World):
-    """Time goes on with run(); what happens then was drawn."""
+    """A world in which run() advances the time, and the seed determines all delays and losses."""
 
     def __init__(self, founders: Sequence[str], joiners: Sequence[str], seed: int) -> None:
         super().__init__(founders, joiners, seed, TIMING)
@@ -111,13 +113,13 @@ class SeededWorld(World):
         for host in self.hosts.values():
             host.make_replica, host.tail_bytes = Registers, self.rng.pick((0, 0, 0, 1000))
         self.installed = 0
-        """Snapshots that took the place of a running node's state."""
+        """The number of snapshots that replaced the state of a running node."""
 
         self.loss = self.repetition = 0.0
         self.delay_usec = self.disk_usec = 3 * USEC_PER_MSEC
         self.payload_bytes = 0
         self.turn_usec = Rng("turns of the loop", seed).pick((0, 0, USEC_PER_MSEC, 10 * USEC_PER_MSEC))
-        """For how long a node gathers events that it digests together; 0: one at a time."""
+        """How long a node collects events to handle them in a single step; 0 for one event at a time."""
 
         self.cut: dict[tuple[NodeName, NodeName], None] = {}
         self.recorder = Recorder()
@@ -128,12 +130,12 @@ class SeededWorld(World):
     # Time
 
     def after(self, delay: int, action: Callable[[], None]) -> None:
-        """Do something ``delay`` microseconds from now."""
+        """Schedule an action ``delay`` microseconds from now."""
         self._count += 1
         heapq.heappush(self._heap, (self.now + delay, self._count, action))
 
     def run(self, duration: int) -> None:
-        """Let time pass."""
+        """Advance the time by ``duration`` microseconds."""
         end = self.now + duration
         while self._heap and self._heap[0][0] <= end:
             time, _, action = heapq.heappop(self._heap)
@@ -142,12 +144,12 @@ class SeededWorld(World):
         self.now = Usec(end)
 
     def local_time(self, host: Host) -> Usec:
-        """Return what a node's own clock says: it begins at each boot, and may be fast or slow."""
+        """Return the time on a node's own clock, which begins at each boot and may run fast or slow."""
         place = self.places[host.name]
         return Usec((self.now - place.began) * (PPM + place.ppm) // PPM)
 
     def stepped(self, host: Host) -> None:
-        """Set the node's timer, which rings late now and then."""
+        """Set the node's timer, which sometimes fires late."""
         deadline, place = host.raft.deadline, self.places[host.name]
         place.timer += 1
         if deadline is None:
@@ -162,7 +164,7 @@ class SeededWorld(World):
         self.after(delay + late, lambda boot=host.boot: self.when_awake(host, boot, ring))  # type: ignore[misc]
 
     def when_awake(self, host: Host, boot: int, action: Callable[[], None]) -> None:
-        """Do something to a node in this life of it, as soon as it does not stand still."""
+        """Run an action as soon as a node is not frozen. Drop the action if that boot has ended."""
         if not host.is_up or host.boot != boot:
             return
         wait = self.places[host.name].frozen_until - self.now
@@ -172,7 +174,7 @@ class SeededWorld(World):
             action()
 
     def feed(self, host: Host, event: Event) -> None:
-        """Let a node digest an event as soon as it does not stand still; this life of it, or none."""
+        """Deliver an event as soon as a node is not frozen, unless the node crashes first."""
         self.when_awake(host, host.boot, lambda: self._gather(host, event))
 
     def _gather(self, host: Host, event: Event) -> None:
@@ -189,16 +191,16 @@ class SeededWorld(World):
             boot = host.boot
             self.after(self.turn_usec, lambda: self.when_awake(host, boot, digest))
 
-    # Life
+    # Starting and stopping nodes
 
     def leaders(self) -> list[Host]:
-        """List the nodes that believe to lead and do not stand still."""
+        """List the running nodes that consider themselves leader and are not frozen."""
         return [host for host in self.hosts.values()
                 if host.is_up and host.raft.leader == host.name
                 and self.places[host.name].frozen_until <= self.now]
 
     def start(self, host: Host) -> None:
-        """Switch a node on; with a damaged disk it stays out."""
+        """Power a node on. With a damaged disk it remains down."""
         place = self.places[host.name] = NodeEnvironment(self.places[host.name].ppm)
         place.began = self.now - self.rng.below(USEC_PER_MSEC)
         place.clients = Clients(host, host.boot + 1, self.recorder)
@@ -210,7 +212,7 @@ class SeededWorld(World):
             self.remark(f"{host.name} does not start: {error}")
 
     def lose_power(self, host: Host) -> None:
-        """Switch a node off, whatever it is writing."""
+        """Power a node off, even in the middle of a write."""
         if host.is_up:
             place = self.places[host.name]
             if not place.is_broken:
@@ -218,7 +220,7 @@ class SeededWorld(World):
             host.crash()
 
     def reset(self, one: Host, other: Host) -> None:
-        """Reset the stream between two nodes: what is under way is lost, and both learn of it."""
+        """Reset the stream between two nodes. Messages in flight are lost, and both nodes are notified."""
         for source, target in ((one, other), (other, one)):
             self._streams[source.name, target.name] = self._streams.get((source.name, target.name), 0) + 1
             if target.is_up and source is not target:
@@ -231,7 +233,7 @@ class SeededWorld(World):
         link, boot = (source.name, target.name), target.boot
         if link in self.cut or self.rng.chance(self.loss):
             return
-        # Streams do not repeat what they carry; the core relies on that for these two alone.
+        # Streams never duplicate messages, but the core relies on that only for these two types.
         is_once = isinstance(message, Forward | ForwardRefused)
         copies = 2 if not is_once and self.rng.chance(self.repetition) else 1
         stream = self._streams.get(link, 0)
@@ -248,7 +250,7 @@ class SeededWorld(World):
     # Disk
 
     def written_later(self, host: Host, persist: Persist) -> None:
-        """Begin to write unless the disk is busy: then one sync will do for all that waits."""
+        """Begin a sync unless one is in progress. The next sync then covers all waiting writes."""
         place = self.places[host.name]
         if place.is_broken:
             host.writing.clear()
@@ -284,13 +286,13 @@ class SeededWorld(World):
             self.when_awake(host, boot, saved)
 
     def _compact_later(self, host: Host) -> None:
-        """Let a node's log forget what it can, for the state of this moment, some time later."""
+        """Schedule a compaction of a node's log, with a snapshot of its current state."""
         event, boot = Compact(index=host.replica.index, state=host.replica.state), host.boot
         self.after(self.rng.below(self.disk_usec), lambda: self.when_awake(
             host, boot, lambda: (self.step(host, event), None)[1]))
 
     def break_disk(self, host: Host) -> None:
-        """Let what is being written fail: how much of it is on the disk is unknown."""
+        """Fail the write in progress, and leave an unknown part of it on the disk."""
         place = self.places[host.name]
         if place.syncing and not place.is_broken:
             place.is_broken = True
@@ -311,7 +313,7 @@ class SeededWorld(World):
         self.feed(host, ReadIndexRequest(token=self.places[host.name].clients.read(key)))
 
     def tell(self, host: Host, effect: Effect) -> None:
-        """Let the clients know."""
+        """Pass an effect to the node's clients, and sometimes schedule a compaction."""
         clients = self.places[host.name].clients
         match effect:
             case Committed():

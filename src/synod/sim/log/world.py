@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes with disks that forget what was not written, in one thread and without a clock of their own.
+"""The base of the log simulation: nodes and their disks in a single thread, in virtual time.
 
-World carries out effects; when messages arrive and writes complete is decided by its subclasses: SeededWorld
-draws it from a seed, the golden scripts of tests/log/raft say it word by word.
+World executes the effects. Its subclasses decide when messages arrive and when writes complete: SeededWorld
+draws that from a seed, and the golden scripts of tests/log/raft specify every step.
 """
 
 from collections.abc import Callable, Sequence
@@ -32,7 +32,7 @@ class World:
         self.checker = SafetyChecker(dict(self.hosts))
         self.steps = 0
         self.say: Callable[[str], None] | None = None
-        """Told of every event and effect, for people."""
+        """If set, called with a line of text for each event and effect."""
 
         self._trace = Trace(Event, Effect)
 
@@ -42,13 +42,13 @@ class World:
         return self._trace.digest
 
     def boot(self, host: Host) -> None:
-        """Start a node that is down; raise StorageError if its disk does not let it."""
+        """Start a node that is down; raise StorageError if its disk is damaged."""
         self.checker.forget(host.name)
         host.start(Rng((self.seed, host.name, host.boot)), self.timing)
         self.step(host, Tick())
 
     def step(self, host: Host, event: Event) -> tuple[Effect, ...]:
-        """Let a node digest an event, check what it did, and carry out what it asks for."""
+        """Pass an event to a node, check the invariants, and execute the effects."""
         self.steps += 1
         local = self.local_time(host)
         for one in event.events if isinstance(event, Several) else (event,):
@@ -76,7 +76,7 @@ class World:
         return effects
 
     def remark(self, text: str) -> None:
-        """Tell people what happened."""
+        """Pass a line with the current time to ``say``, if that is set."""
         if self.say is not None:
             self.say(f"{self.now / USEC_PER_SEC:12.6f} {text}")
 
@@ -92,19 +92,19 @@ class World:
     # For the subclasses
 
     def local_time(self, host: Host) -> Usec:
-        """Return what a node's own clock says."""
+        """Return the time on a node's own clock."""
         return self.now
 
     def post(self, source: Host, target: Host, message: Message) -> None:
-        """Carry a message, or lose it."""
+        """Deliver a message, or lose it."""
         raise NotImplementedError
 
     def written_later(self, host: Host, persist: Persist) -> None:
-        """Make a write durable some time."""
+        """Arrange for a write to become durable later."""
         raise NotImplementedError
 
     def tell(self, host: Host, effect: Effect) -> None:
-        """Note an effect that is meant for the rest of the node."""
+        """Handle an effect that is meant for the user of the log."""
 
     def stepped(self, host: Host) -> None:
-        """A step is over."""
+        """Called at the end of each step."""

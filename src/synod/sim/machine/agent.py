@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One life of the agent process: feeds a node its events and carries its effects out, as synod.agent does.
+"""A single run of the agent process: passes events to a node and executes its effects, like synod.agent.
 
-What it hears of PID 1 comes late and in order, and may skip states that did not last.
+Updates from PID 1 arrive late but in order, and may skip short-lived states.
 """
 
 from collections.abc import Callable
@@ -36,7 +36,7 @@ from synod.sim.machine.pid1_state import Waiter
 from synod.sim.machine.unit_files import GRANT, LEASE, STOP, UP, UnitFiles, put_saved_state
 
 FENCE_USEC: Final = 1500 * USEC_PER_MSEC
-"""What a fence device takes at most."""
+"""The longest time that a fence device takes."""
 
 _FileEffect = (
     effects.WriteGrant
@@ -53,7 +53,7 @@ Replied = Callable[[int, str], None]
 Exited = Callable[[Waiter, int, str], None]
 
 _decode: Final = lru_cache(maxsize=4096)(decode_message)
-"""What goes to all peers is the same bytes, and a message once read is never changed."""
+"""A cached decoder. That is safe and useful, because messages are immutable and often sent to all peers."""
 
 
 class Machine(Protocol):
@@ -65,30 +65,30 @@ class Machine(Protocol):
     files: UnitFiles
     run: dict[str, int]
     news_usec: int
-    """Longest time until the agent hears what PID 1 says; the shortest is a tenth of it."""
+    """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
 
     @property
     def specs(self) -> dict[UnitName, UnitSpec]:
         """The annotations in effect."""
 
     def step(self, agent: "Agent", event: events.Event) -> tuple[effects.Effect, ...]:
-        """Let the agent's node digest an event, watched by the checkers."""
+        """Pass an event to the agent's node, under the observation of the checkers."""
 
     def note(self, report: effects.Report) -> None:
         """Write a journal record."""
 
     def left(self) -> None:
-        """Forget the log and the keys."""
+        """Delete the log and the keys, after the node has left the cluster."""
 
     ask_service: Callable[[Ask], None]
-    """Carries questions to the service that keeps the log, if one does."""
+    """Sends a request to the external service that keeps the log, if there is one."""
     log_closed: Callable[[effects.LogClosed], None]
-    """Takes this node to the next log."""
+    """Switches this node to the next log, after the current log was closed."""
     switch_off: Callable[[NodeName], None]
-    """What a fence device that works does to its target."""
+    """Powers off the target of a working fence device."""
     incarnation: str
     is_reexecuting: bool
-    """Whether PID 1 takes no calls, and tells nothing."""
+    """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
 
     @property
     def devices(self) -> dict[NodeName, str]:
@@ -98,7 +98,7 @@ class Machine(Protocol):
         """Note that a grant file was written."""
 
     def ping_watchdog(self, until: int) -> None:
-        """Put off the reset."""
+        """Postpone the watchdog's reset to ``until``."""
 
 
 class Agent:
@@ -119,7 +119,7 @@ class Agent:
         self._fed_until = 0
         self.bus = Bus(machine, clock, rng, self._later, self.step, lambda: self.node.charges)
         self._unread: dict[Waiter, Exited] = {}
-        """Waiters whose question cannot be understood before PID 1 answers."""
+        """Waiters whose request cannot be built before PID 1 answers calls again."""
         self._alarm = Alarm(
             machine.name,
             clock,
@@ -132,10 +132,10 @@ class Agent:
             self._later,
         )  # fmt: skip
         self._backlog: list[Callable[[], None]] | None = None
-        """What came while the agent stands still."""
+        """The actions that are deferred while the agent is frozen; None if it is not frozen."""
 
     def start(self) -> None:
-        """Begin: listen, wake the log, read the units."""
+        """Start the agent: listen on the network, start the log and gossip, and read the units."""
         self._network.attach(self.machine.name, self)
         self.step(events.DevicesLoaded(targets=tuple(self.machine.devices)))
         self.step(events.Tick())
@@ -145,7 +145,7 @@ class Agent:
         self._later(REFRESH_USEC, self.bus.keep_watch)
 
     def end(self, *, is_silent: bool) -> list[Waiter]:
-        """Die; return the waiters that are left without an answer."""
+        """End the process; return the waiters that are left without a reply."""
         self.is_alive = False
         self._network.detach(self.machine.name, is_silent=is_silent)
         self.machine.disk.crash()
@@ -153,17 +153,17 @@ class Agent:
 
     @property
     def is_frozen(self) -> bool:
-        """Whether the agent stands still."""
+        """Whether the agent is frozen."""
         return self._backlog is not None
 
     def freeze(self) -> None:
-        """Stand still, as after SIGSTOP: what happens is noticed when the agent goes on."""
+        """Freeze the agent, as SIGSTOP does. Its events are deferred until thaw()."""
         if self._backlog is None:
             self._backlog = []
             self._network.mute(self.machine.name)
 
     def thaw(self) -> None:
-        """Go on, as after SIGCONT."""
+        """Continue, as after SIGCONT."""
         backlog, self._backlog = self._backlog or [], None
         if self.is_alive:
             self._network.unmute(self.machine.name)
@@ -171,7 +171,7 @@ class Agent:
             self._do(action)
 
     def _do(self, action: Callable[[], None]) -> None:
-        """Do something of the agent's own, when it is not standing still."""
+        """Run an action of the agent, or defer it while the agent is frozen."""
         if self._backlog is not None:
             self._backlog.append(action)
         elif self.is_alive:
@@ -181,7 +181,7 @@ class Agent:
         self._clock.after(delay, lambda: self._do(action))
 
     def step(self, event: events.Event) -> None:
-        """Let the node digest an event and carry out what it asks for."""
+        """Pass an event to the node and execute the effects."""
         if self._backlog is not None:
             self._backlog.append(lambda: self.step(event))
             return
@@ -195,25 +195,25 @@ class Agent:
     # Peers
 
     def connected(self, peer: NodeName) -> None:
-        """Tell the node of a new stream."""
+        """Notify the node and gossip of a new stream."""
         self._gossip(gossip.StreamHeard(peer=peer))
         self.step(events.PeerConnected(peer=peer))
 
     def lost(self, peer: NodeName, *, is_silent: bool) -> None:
-        """Tell the node that a stream is gone."""
+        """Notify the node and gossip that a stream has ended."""
         self.step(events.PeerLost(peer=peer, is_silent=is_silent))
         self._gossip(gossip.StreamLost(peer=peer))
 
     def received(self, peer: NodeName, data: bytes) -> None:
-        """Hand a message over."""
+        """Pass a received message to the node."""
         self.step(events.Received(peer=peer, message=_decode(data)))
 
     def received_datagram(self, peer: NodeName, data: bytes) -> None:
-        """Hand a datagram over."""
+        """Pass a received datagram to gossip."""
         self._do(lambda: self._gossip_service.receive(peer, data))
 
     def link_changed(self, *, is_up: bool) -> None:
-        """Tell the node, and gossip, of this machine's own link."""
+        """Notify the node and gossip that this machine's own link went down or came up."""
         self._gossip(gossip.LinkMonitor(is_up=is_up))
         self.step(events.OwnLinkChanged(is_up=is_up))
 
@@ -223,7 +223,7 @@ class Agent:
     # Clients
 
     def ask(self, request: Request, replied: Replied) -> int:
-        """Take a client's request; return its number."""
+        """Accept a client's request, and return the client's number."""
         client = self._enter(replied)
         self.step(events.RequestReceived(client=client, request=request))
         return client
@@ -234,7 +234,7 @@ class Agent:
         return self._client
 
     def serve(self, waiter: Waiter, exited: Exited) -> None:
-        """Take a waiter's question; those about a job wait until PID 1 can be asked."""
+        """Accept a waiter's request. Requests of gates and holds wait while PID 1 is re-executing."""
         if self.machine.is_reexecuting and waiter.verb in ("place", "release"):
             self._unread[waiter] = exited
             return
@@ -260,7 +260,7 @@ class Agent:
         self._waiters[client] = waiter
         asked = events.RequestReceived(client=client, request=request)
         if isinstance(request, GateRequest | HoldRequest):
-            # What is known of the unit and its hold must not be older than the question.
+            # The agent's view of the unit and its hold must not be older than the request.
             self.bus.read(subject)
             if isinstance(request, HoldRequest):
                 self.bus.read(waiter.unit)
@@ -281,7 +281,7 @@ class Agent:
         self._do(self.bus.load_specs)
 
     def reconnected(self) -> None:
-        """Read everything again: PID 1 is back; and take the questions that waited for it."""
+        """Handle the return of PID 1: read all units again, and accept the deferred requests."""
         self._do(self._ping_watchdog)
         self._do(self.bus.connected)
         unread, self._unread = self._unread, {}
@@ -289,7 +289,7 @@ class Agent:
             self.serve(waiter, exited)
 
     def stop(self, done: Callable[[], None]) -> None:
-        """Say that the agent ends while units run on."""
+        """Request an orderly stop of the agent, which leaves the units running."""
         self.ask(Unmanage(), lambda _status, _text: done())
 
     # Effects
@@ -312,7 +312,7 @@ class Agent:
             case effects.RunJob():
                 self.bus.run(effect)
             case effects.Prepare():
-                pass  # units are not loaded here
+                pass  # the simulator does not model the loading of units
             case effects.RefreshUnit():
                 self.bus.refresh(effect)
             case effects.Report():
@@ -331,12 +331,12 @@ class Agent:
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
                 self._answer(effect)
             case effects.TurnAway():
-                pass  # nothing here triggers units
+                pass  # the simulator has no socket or path activation
             case _:
                 self._put_file(effect)
 
     def _fence(self, order: int, target: NodeName) -> None:
-        """Use the fence device, if there is one; it does its work whatever becomes of the agent."""
+        """Use the fence device for a target, if there is one. The device acts even if the agent dies."""
         behaviour = self.machine.devices.get(target, "fails")
 
         def report() -> None:
@@ -386,7 +386,7 @@ class Agent:
                 replied = self._clients.pop(client, None)
                 self._waiters.pop(client, None)
                 assert replied is not None or client <= self._client, f"reply to an unknown client: {effect}"
-                if replied is not None:  # what is in the socket is read, whatever becomes of the agent
+                if replied is not None:  # a written reply arrives even if the agent dies
                     self._clock.after(self._rng.below(USEC_PER_MSEC), lambda: replied(status, text))
             case effects.ShowStatus(client=client, text=text):
                 if client in self._waiters:

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an agent learns of PID 1 and asks of it, as agent.local.unit_monitor and agent.local.jobs do.
+"""The agent's D-Bus connection to PID 1, modelled on agent.local.unit_monitor and agent.local.jobs.
 
-News are late, but in order, and those of a start under way are put off (synod.host.systemd.watches): of a
-short one there may be none. While PID 1 executes itself anew (daemon-reexec) it answers nothing: a call has
-an unknown outcome, and so has one that was made just before; jobs that end meanwhile are missed. When it is
-back everything is read again.
+Updates arrive late but in order. Updates of a starting unit are deferred (synod.host.systemd.watches), so a
+short start may produce none. During a daemon-reexec PID 1 answers nothing. A call made during it, or just
+before it, has an unknown outcome, and the results of jobs that end meanwhile are missed. When PID 1 is back,
+the agent reads all units again.
 """
 
 from collections.abc import Callable
@@ -31,11 +31,11 @@ from synod.sim.core.clock import Rng, Timekeeper
 from synod.sim.machine.pid1 import ServiceManager
 
 RECHECK_USEC: Final = 50 * USEC_PER_MSEC
-"""Between two attempts to read a unit."""
+"""The interval between two attempts to read a unit."""
 REFRESH_USEC: Final = 2 * USEC_PER_SEC
-"""Between two looks which units this node answers for."""
+"""The interval between two checks of the list of units for which this node is responsible."""
 START_USEC: Final = 100 * USEC_PER_MSEC
-"""How long news of a start under way are put off."""
+"""How long the updates of a starting unit are deferred."""
 REPLY_USEC: Final = 1 * USEC_PER_MSEC
 """How long the reply to a call may take."""
 
@@ -45,7 +45,7 @@ class Host(Protocol):
 
     services: ServiceManager
     news_usec: int
-    """Longest time until the agent hears what PID 1 says; the shortest is a tenth of it."""
+    """The longest delay of an update from PID 1 to the agent; the shortest is a tenth of it."""
     is_reexecuting: bool
 
     @property
@@ -56,8 +56,8 @@ class Host(Protocol):
 class Bus:
     """One agent's connection to PID 1.
 
-    ``later`` does something after a delay, unless the agent has ended, and not while it stands still;
-    ``feed`` takes an event at any time; ``charges`` says which units this node answers for.
+    ``later`` schedules an action, which is deferred while the agent is frozen and dropped if it has ended.
+    ``feed`` accepts an event at any time. ``charges`` returns the units for which this node is responsible.
     """
 
     def __init__(
@@ -79,17 +79,17 @@ class Bus:
         self._heard_until = 0
         self._called_until = 0
         self._calls: dict[int, tuple[effects.RunJob, int]] = {}
-        """Jobs that are waited for, by their number, and when PID 1 was called."""
+        """Job number -> the request and the time of the call, for the jobs whose result is outstanding."""
         self._signalled: dict[UnitName, None] = {}
         self._put_off: dict[UnitName, int] = {}
         """When units that are starting will be read."""
         self._told: dict[UnitName, LocalUnit | None] = {}
-        """What was said last of each unit; None: whatever it is, it is news."""
+        """The last reported state of each unit; None if its next state is to be reported in any case."""
         self._watched: dict[UnitName, None] = {}
         self._tallies: dict[UnitName, Tally] = {}
         self._is_reading = False
 
-    # News
+    # Unit updates
 
     def begin(self, span: int) -> None:
         """Do the initial read within ``span``: the watchdog unit, the annotations, and their units."""
@@ -124,14 +124,14 @@ class Bus:
         self.hear(events.SpecsLoaded(specs=specs, units=tuple(filter(None, units))))
 
     def keep_watch(self) -> None:
-        """Watch what this node answers for, annotated or not; from now on."""
+        """Periodically start watching the units for which this node is responsible, annotated or not."""
         self._charges = self._list_charges()
         if any(unit not in self._watched for unit in self._charges):
             self.load_specs()
         self._later(REFRESH_USEC, self.keep_watch)
 
     def signal(self, unit: UnitName) -> None:
-        """Note that PID 1 said that a unit changed; it is read a moment later."""
+        """Handle PID 1's signal that a unit has changed, by reading the unit a moment later."""
         if unit not in self._watched or self._host.is_reexecuting:
             return
         known, told = self._host.services.show(unit), self._told.get(unit)
@@ -142,7 +142,7 @@ class Bus:
             self.glance(unit)
 
     def glance(self, unit: UnitName) -> None:
-        """Read a unit in a moment, also if that was put off."""
+        """Read a unit in a moment, even if its update was deferred."""
         if unit not in self._watched or unit in self._signalled:
             return
         self._signalled[unit] = None
@@ -165,12 +165,12 @@ class Bus:
         self._later(START_USEC, read)
 
     def job_new(self, unit: UnitName) -> None:
-        """Tell of any job of a gate, whoever has asked for it."""
+        """Report every new job of a gate, regardless of its origin."""
         if unit.startswith("synod-gate@") and not self._host.is_reexecuting:
             self.hear(events.GateQueued(unit=subject_of(unit)))
 
     def job_removed(self, unit: UnitName, result: str) -> None:
-        """Tell of any job that was too slow, or cancelled: by systemctl, another job, or a shutdown."""
+        """Handle JobRemoved. Report a job that timed out or was cancelled, by any cause."""
         if unit not in self._watched or self._host.is_reexecuting:
             return
         self._tally(unit).job_removed(result)
@@ -189,7 +189,7 @@ class Bus:
         return wanted
 
     def _tally(self, unit: UnitName) -> Tally:
-        """Return what was heard of a unit; PID 1 knows of an earlier skip while a hold keeps it loaded."""
+        """Return a unit's tally of signals. PID 1 remembers an earlier skip while a hold keeps it loaded."""
         if unit not in self._tallies:
             self._tallies[unit], services = Tally(), self._host.services
             if services.show(unit).was_skipped and services.show(hold_of(unit)).is_up:
@@ -197,7 +197,7 @@ class Bus:
         return self._tallies[unit]
 
     def _show(self, unit: UnitName) -> LocalUnit:
-        """Return a unit; how the last job of an inactive one went is known only from signals."""
+        """Return a unit's state. The result of an inactive unit's last job is known only from signals."""
         known, tally = self._host.services.show(unit), self._tally(unit)
         tally.read(known.active)
         if known.job == "start" and known.is_down:
@@ -214,7 +214,7 @@ class Bus:
         return self._note(known) if is_news else None
 
     def _note(self, known: LocalUnit) -> LocalUnit:
-        """Return a unit as it is told, with what has happened to it before: that alone is no news."""
+        """Record a state as reported, and return it with the tally, which alone triggers no report."""
         self._told[known.unit] = known
         self._put_off.pop(known.unit, None)
         tally = self._tally(known.unit)
@@ -223,20 +223,20 @@ class Bus:
         return replace(known, jobs_done=tally.jobs_done, was_unclean=tally.was_unclean)
 
     def read(self, unit: UnitName) -> None:
-        """Read a unit; what is news is heard of."""
+        """Read a unit, and report its state if that has changed."""
         self._put_off.pop(unit, None)
         known = self._look(unit) if not self._host.is_reexecuting else None
         if known is not None:
             self.hear(events.UnitObserved(unit=known))
 
     def hear(self, event: events.Event) -> None:
-        """Deliver what was read, in the order in which it was read."""
+        """Deliver an event after a random delay, preserving the order of events."""
         delay = self._rng.between(self._host.news_usec // 10, self._host.news_usec)
         self._heard_until = max(self._heard_until, self._clock.now + delay)
         self._clock.after(self._heard_until - self._clock.now, lambda: self._feed(event))
 
     def refresh(self, effect: effects.RefreshUnit) -> None:
-        """Read a unit from now on, however long PID 1 cannot be asked."""
+        """Read a unit's current state, retrying for as long as PID 1 is unavailable."""
         self._later(self._rng.below(USEC_PER_MSEC), lambda: self._look_now(effect))
 
     def _look_now(self, effect: effects.RefreshUnit) -> None:
@@ -250,7 +250,7 @@ class Bus:
     # Jobs
 
     def run(self, effect: effects.RunJob) -> None:
-        """Call for a job; calls arrive in the order in which they are made."""
+        """Request a job. Calls arrive in the order in which they are made."""
         self._called_until = max(self._called_until, self._clock.now + self._rng.below(USEC_PER_MSEC))
         self._later(self._called_until - self._clock.now, lambda: self._call(effect))
 
@@ -277,15 +277,15 @@ class Bus:
         text = f"Unit {effect.unit} not found." if result == "error" else ""
         self.hear(events.JobDone(job=effect.job, result=result, unit=known, text=text))
 
-    # PID 1 executes itself anew
+    # daemon-reexec
 
     def disconnected(self) -> None:
-        """PID 1 is out of sight: the replies to the last calls are lost, whether it took them or not."""
+        """Handle the disconnection of PID 1. The most recent calls get an unknown outcome."""
         for effect, called in list(self._calls.values()):
             if self._clock.now - called < REPLY_USEC:
                 self._ended(effect, "unknown")
 
     def connected(self) -> None:
-        """PID 1 is back: everything is read, and reported, again."""
+        """Handle the return of PID 1: read and report all units again."""
         self._told = dict.fromkeys(self._told)
         self.load_specs()

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The disk under one node's log: writes take time, a crash loses what was not synced, a broken one tells."""
+"""The disk under a node's log. Writes take time, a crash loses unsynced data, and a broken disk fails."""
 
 from collections import deque
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from synod.log.protocol.stored import Stored
 from synod.sim.core.clock import Rng, Timekeeper
 
 Answer = Callable[[int, str], None]
-"""Called with the sequence number of a write and why it failed, empty when it is durable."""
+"""Called with a write's sequence number and its error, which is empty if the write is durable."""
 Saved = Callable[[Index], None]
 """Called with the index of a snapshot that is durable."""
 
@@ -22,24 +22,24 @@ SNAPSHOT_TIMES: Final = 5
 
 
 class Disk:
-    """What is durable, and what is on its way."""
+    """The durable contents of a disk, and the writes in progress."""
 
     def __init__(self, clock: Timekeeper, rng: Rng) -> None:
         self._clock = clock
         self._rng = rng
         self._writing: deque[Persist] = deque()
         self._saving: deque[Snapshot] = deque()
-        """Of writes that are durable."""
+        """Snapshots whose write is durable, but which are not saved yet."""
         self._life = 0
         self._has_failed = False
         self.stored = Stored()
-        """What a crash would leave."""
+        """The data that would survive a crash."""
         self.delay_usec = 2 * USEC_PER_MSEC
         """Longest time of one write; the shortest is a tenth of it."""
         self.is_broken = False
 
     def write(self, persist: Persist, answer: Answer, saved: Saved = lambda _: None) -> None:
-        """Make a write durable, some time; one sync may complete several. Its snapshot takes longer."""
+        """Make a write durable after a delay; a sync may complete several. A snapshot takes longer."""
         self._writing.append(persist)
         life = self._life
 
@@ -47,7 +47,7 @@ class Disk:
             if life != self._life or persist not in self._writing:
                 return
             if self.is_broken or self._has_failed:
-                # Whoever writes has to stop: what comes after a lost write is worth nothing.
+                # All later writes fail too, because they are useless after a lost write.
                 self._has_failed = True
                 self._writing.remove(persist)
                 answer(persist.seq, "Input/output error")
@@ -75,7 +75,7 @@ class Disk:
         self._clock.after(self._rng.between(self.delay_usec // 10, self.delay_usec), done)
 
     def crash(self) -> None:
-        """End the writer's life; of what was not synced some beginning happens to be there."""
+        """Kill the writer. A random prefix of the unsynced writes survives."""
         self._life += 1
         is_writable = not self.is_broken and not self._has_failed
         for _ in range(self._rng.below(len(self._writing) + 1) if is_writable else 0):
@@ -87,7 +87,7 @@ class Disk:
         self._saving.clear()
 
     def wipe(self) -> None:
-        """Forget everything: the node has left."""
+        """Erase the disk, after the node has left the cluster."""
         self._life += 1
         self._writing.clear()
         self._saving.clear()

@@ -16,11 +16,11 @@ from synod.sim.core.clock import Alarm, Later, Rng, Timekeeper
 from synod.sim.machine.network import Network
 
 SET_BACK_CHANCE: Final = 0.05
-"""How often a machine's time of day was set back, so that its agent begins with an incarnation too low."""
+"""The probability that the wall clock was set back, so that an agent starts with too low an incarnation."""
 
 
 class GossipService:
-    """From the start of an agent to its end."""
+    """The gossip of a single run of the agent."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class GossipService:
         self._alarm = Alarm(f"gossip of {name}", clock, later, lambda: self.core.deadline, self._tick)
 
     def step(self, event: events.Event) -> None:
-        """Let the core digest an event and carry out what it asks for."""
+        """Pass an event to the gossip state machine and execute the effects."""
         for effect in self.core.step(event, self._clock.now):
             word = event_of(effect)
             if word is not None:
@@ -51,7 +51,7 @@ class GossipService:
         self._alarm.set()
 
     def receive(self, peer: NodeName, data: bytes) -> None:
-        """Hand a packet over."""
+        """Decode and handle a received packet."""
         self.step(events.PacketReceived(peer=peer, messages=decode_gossip(data)))
 
     def _tick(self) -> None:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One machine of the world: power, PID 1, /run/synod, the disk, and the agent that comes and goes."""
+"""A simulated machine: its power, PID 1, /run/synod, the disk, and the starts and stops of its agent."""
 
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -41,38 +41,38 @@ AGENT_STOP_USEC: Final = 20 * USEC_PER_SEC
 HANG_USEC: Final = 10 * USEC_PER_SEC
 """WatchdogSec= of the agent."""
 NEWS_USEC: Final = 2 * USEC_PER_MSEC
-"""How long news of PID 1 are under way at most, on a machine that is not busy."""
+"""The longest delay of an update from PID 1 to the agent, on a machine that is not busy."""
 BOOT_TIMEOUT_USEC: Final = 5 * USEC_PER_SEC
-"""How long a waiter tries to reach the agent while the machine boots (safety rule 4.3)."""
+"""How long a waiter tries to reach the agent while the machine boots (docs/safety.md, 4.3)."""
 
 MakeNode = Callable[..., Node]
 
 
 class Watch(Protocol):
-    """Whoever checks what machines do."""
+    """The observer that checks the machines' behaviour; implemented by World."""
 
     def step(self, machine: "Machine", event: events.Event) -> tuple[effects.Effect, ...]:
-        """Let the machine's node digest an event, and check what came of it."""
+        """Pass an event to the machine's node, and check the result."""
 
     def moved(self, machine: "Machine", unit: UnitName, old: str, new: str) -> None:
         """Check a change of a unit's ActiveState."""
 
     def populated(self, machine: "Machine", unit: UnitName, *, is_populated: bool) -> None:
-        """Check that a unit's first process was started or its last one ended."""
+        """Check the invariants when a unit's first process has started or its last process has ended."""
 
     def opened(self, machine: "Machine", unit: UnitName) -> None:
-        """Check that a gate was opened."""
+        """Check the invariants when a gate has been opened."""
 
 
 class Machine:
-    """A node of the cluster as hardware and software below the agent's logic."""
+    """The hardware and operating system of a node."""
 
     def __init__(
         self, name: NodeName, clock: Clock, rng: Rng, network: Network, watch: Watch, make_node: MakeNode
     ) -> None:
         self.name = name
         self.clock: Timekeeper = clock
-        """What this machine's own timers run by."""
+        """The clock that this machine's timers use."""
         self.rng = rng
         self._network = network
         self._watch = watch
@@ -95,20 +95,20 @@ class Machine:
         self.growth_bytes_min = GROWTH_BYTES_MIN
         """By how much the log grows between two snapshots."""
         self.leases: tuple[int, ...] = (LEASE_USEC,)
-        """LeaseSec=; of several each agent gets another one."""
+        """The values of LeaseSec=, in microseconds. Successive agents cycle through them."""
         self.is_going_down = False
         self.is_reexecuting = False
-        """Whether PID 1 executes itself anew: it takes no calls, and tells nothing."""
+        """Whether PID 1 is re-executing, so that it accepts no calls and sends no signals."""
         self.is_crash_looping = False
-        """Whether something makes the agent die again and again."""
+        """Whether a fault is killing the agent repeatedly."""
         self.incarnation = ""
-        """What the machine was last told that it is, when it was fenced since it booted."""
+        """The incarnation that the agent last wrote, if the node was fenced since it booted."""
         self.is_forged = False
-        """Whether somebody writes the agent's files here: what runs then proves nothing against it."""
+        """Whether a test forges the agent's files. The checkers then ignore this machine's processes."""
         self.devices: dict[NodeName, str] = {}
         """The fence devices that this machine can use: each works, fails or hangs."""
         self.switch_off: Callable[[NodeName], None] = lambda _: None
-        """What a device that works does to its target."""
+        """Powers off the target of a working fence device."""
         self.ask_service: Callable[[Ask], None] = lambda _: None
         self.log_closed: Callable[[effects.LogClosed], None] = lambda _: None
         self._watchdog = self._new_watchdog()
@@ -133,7 +133,7 @@ class Machine:
     # Power
 
     def power_on(self) -> None:
-        """Boot: PID 1, then the agent, then whatever is enabled."""
+        """Boot the machine: start PID 1, and then the agent and the enabled units."""
         assert not self.is_on, f"{self.name} is on"
         self.is_on = True
         self.boots += 1
@@ -154,7 +154,7 @@ class Machine:
 
     def _boot_units(self, services: ServiceManager) -> None:
         if services is self.services and self.is_on:
-            # What belongs to no cluster yet has no drop-ins: nothing of it waits for anything.
+            # A node that is not a member yet has no drop-ins, so none of its units waits for the cluster.
             known = [unit for unit in self.enabled if self.files.get(unit) is not None]
             units = known if self.is_member else []
             services.boot(units, lambda _: self._boot_over(services))
@@ -215,7 +215,7 @@ class Machine:
         self.clock.after(delay, start)
 
     def start_agent(self) -> None:
-        """Start the agent from what is durable and what is in /run/synod."""
+        """Start the agent from the durable log and the files in /run/synod."""
         assert self.agent is None
         self._agents += 1
         node = self._make_node(
@@ -249,7 +249,7 @@ class Machine:
             self.start_agent_later(RETRY_USEC + self.rng.between(50, 300) * USEC_PER_MSEC)
 
     def freeze_agent(self, span: int) -> None:
-        """Stop the agent's process for a while; PID 1 kills and starts it when that takes too long."""
+        """Freeze the agent for ``span`` microseconds. PID 1 restarts it if the span reaches HANG_USEC."""
         agent = self.agent
         if agent is None:
             return
@@ -264,7 +264,7 @@ class Machine:
         self.clock.after(min(span, HANG_USEC), go_on)
 
     def stop_agent(self, done: Callable[[], None] = lambda: None) -> None:
-        """Stop the agent with systemctl; units run on."""
+        """Stop the agent as systemctl does. The units keep running."""
         agent = self.agent
         if agent is None:
             return
@@ -273,7 +273,7 @@ class Machine:
         def stopped() -> None:
             if self.agent is agent:
                 self._end_agent(is_silent=False)
-                self.start_agent_later(RETRY_USEC)  # somebody may have asked for it meanwhile
+                self.start_agent_later(RETRY_USEC)  # a waiter may have requested it meanwhile
             done()
 
         agent.stop(stopped)
@@ -285,7 +285,7 @@ class Machine:
                 self._ask_later(waiter)
 
     def left(self) -> None:
-        """Forget the log and the keys; the agent ends when its last words are out."""
+        """Leave the cluster: end the agent after its last messages are sent, and erase the disk."""
         self.is_member = False
         agent = self.agent
 
@@ -305,7 +305,7 @@ class Machine:
             self.agent.load_specs()
 
     def reexecute(self, span: int) -> None:
-        """Run systemctl daemon-reexec: PID 1 is away for a while."""
+        """Run systemctl daemon-reexec, which makes PID 1 unavailable for ``span`` microseconds."""
         if self.is_reexecuting:
             return
         self.is_reexecuting, services = True, self.services
@@ -322,14 +322,14 @@ class Machine:
         self.clock.after(span, back)
 
     def mask(self, unit: UnitName) -> None:
-        """Mask a unit, as systemctl does; the agent reads the annotations when it gets round to it."""
+        """Mask a unit, as systemctl does. The agent is not notified until it next reads the annotations."""
         self.files.mask(unit)
         self.services.reload()
 
-    # What the agent and PID 1 need
+    # The interface for the agent and PID 1
 
     def step(self, agent: Agent, event: events.Event) -> tuple[effects.Effect, ...]:
-        """Let the node digest an event, watched by the checkers."""
+        """Pass an event to the node, under the observation of the checkers."""
         assert agent is self.agent
         return self._watch.step(self, event)
 
@@ -342,22 +342,22 @@ class Machine:
         return path in self.run
 
     def changed(self, unit: UnitName) -> None:
-        """Pass a signal of PID 1 on."""
+        """Forward PID 1's signal that a unit has changed to the agent."""
         if self.agent is not None:
             self.agent.bus.signal(unit)
 
     def job_new(self, unit: UnitName) -> None:
-        """Pass on that PID 1 has a new job."""
+        """Forward the signal JobNew to the agent."""
         if self.agent is not None:
             self.agent.bus.job_new(unit)
 
     def job_removed(self, unit: UnitName, result: str) -> None:
-        """Pass on that a job has ended."""
+        """Forward the signal JobRemoved to the agent."""
         if self.agent is not None:
             self.agent.bus.job_removed(unit, result)
 
     def moved(self, unit: UnitName, old: str, new: str) -> None:
-        """Pass a change of state on."""
+        """Forward a change of ActiveState to the checkers, and arm or disarm the watchdog."""
         if unit == WATCHDOG and new == "active":
             self._watchdog.arm()
         elif unit == WATCHDOG:
@@ -365,7 +365,7 @@ class Machine:
         self._watch.moved(self, unit, old, new)
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
-        """Pass on that a unit has processes, or none any more."""
+        """Notify the checkers that a unit's first process has started or its last process has ended."""
         self._watch.populated(self, unit, is_populated=is_populated)
 
     # The watchdog
@@ -376,28 +376,28 @@ class Machine:
         return self._watchdog.left
 
     def ping_watchdog(self, until: int) -> None:
-        """Put off the reset: PID 1 got a keep-alive message."""
+        """Handle a keep-alive message, which sets the watchdog's deadline to ``until``."""
         self._watchdog.ping(until)
 
     def reset(self) -> None:
-        """Reset the machine, as the watchdog or reboot --force --force does: all ends, then it boots."""
+        """Reset the machine, as the watchdog or reboot --force --force does. It boots a second later."""
         if self.is_on:
             self._end_agent(is_silent=self.rng.chance(0.5))
             self.power_cut()
             self.power_on_later(USEC_PER_SEC)
 
     def power_on_later(self, delay: int) -> None:
-        """Boot some time from now, unless somebody did so before."""
+        """Power on after a delay, unless the machine is on by then."""
         self.clock.after(delay, lambda: None if self.is_on else self.power_on())
 
     def opened(self, unit: UnitName) -> None:
-        """Pass on that a gate was opened."""
+        """Notify the checkers that a gate was opened."""
         self._watch.opened(self, unit)
 
     # Waiters
 
     def ask(self, waiter: Waiter) -> None:
-        """Let a waiter look for the agent; gates and awaits want it, so that it is started for them."""
+        """Let a waiter connect to the agent. Gates and awaits pull in the agent, so they also start it."""
         if waiter.verb in ("place", "want") and self.is_member and not self.is_agent_wanted:
             self.is_agent_wanted = True
             self.start_agent_later(self.rng.between(50, 300) * USEC_PER_MSEC)

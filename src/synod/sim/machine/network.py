@@ -3,8 +3,8 @@
 
 A stream delivers in order until it is reset, and a message is lost only together with its stream. A cut link
 reports no error: sent data waits, and still arrives if the link heals before the heartbeat timeout. The
-streams of a killed agent are reset at once, those of a machine without power are not. A frozen agent accepts
-connections and sends nothing.
+streams of a killed agent are reset immediately, those of a machine without power are not. A frozen agent
+accepts connections and sends nothing.
 
 A datagram may be lost, duplicated or reordered, and a cut link drops it. Sealing is not simulated: packets
 name their sender. Nor is the replay window, so duplicates arrive, and the core must tolerate them.
@@ -21,17 +21,17 @@ from synod.base.usec import USEC_PER_MSEC
 from synod.sim.core.clock import Clock, Rng
 
 SLOWEST: Final = 4
-"""How many times longer than the longest message of a stream a datagram may take."""
+"""The longest delay of a datagram, as a multiple of the longest delay on a stream."""
 
 Receive = Callable[[NodeName, bytes], None]
 HEARTBEAT_TIMEOUT_USEC: Final = 600 * USEC_PER_MSEC
-"""Silence after which either end gives a stream up."""
+"""The time without heartbeats after which either end closes a stream."""
 
 Pair = tuple[NodeName, NodeName]
 
 
 class Datagrams:
-    """The UDP half of all nodes' ports."""
+    """The UDP traffic between all nodes."""
 
     def __init__(self, clock: Clock, rng: Rng, is_cut: Callable[[NodeName, NodeName], bool]) -> None:
         self._clock = clock
@@ -39,20 +39,20 @@ class Datagrams:
         self._is_cut = is_cut
         self._ends: dict[NodeName, Receive] = {}
         self.loss_chance = 0.01
-        """Probability that one is lost."""
+        """The probability that a datagram is lost."""
         self.repeat_chance = 0.01
-        """Probability that one arrives twice."""
+        """The probability that a datagram arrives twice."""
 
     def attach(self, name: NodeName, receive: Receive) -> None:
         """Begin to listen."""
         self._ends[name] = receive
 
     def detach(self, name: NodeName) -> None:
-        """Listen no more."""
+        """Stop listening."""
         self._ends.pop(name, None)
 
     def send(self, source: NodeName, target: NodeName, data: bytes, delay_usec: int) -> None:
-        """Send one; ``delay_usec`` is the longest time of a message on a stream."""
+        """Send a datagram; ``delay_usec`` is the longest delay of a message on a stream."""
         if source not in self._ends or self._is_cut(source, target) or self._rng.chance(self.loss_chance):
             return
         for _ in range(2 if self._rng.chance(self.repeat_chance) else 1):
@@ -74,27 +74,27 @@ class Endpoint(Protocol):
         """Note that the stream is gone."""
 
     def received(self, peer: NodeName, data: bytes) -> None:
-        """Take a message."""
+        """Handle a received message."""
 
     def received_datagram(self, peer: NodeName, data: bytes) -> None:
-        """Take a datagram."""
+        """Handle a received datagram."""
 
     def link_changed(self, *, is_up: bool) -> None:
-        """Note that the kernel says that this machine's own link went down or came up."""
+        """Handle the kernel's report that this machine's own link went down or came up."""
 
 
 @dataclass(slots=True)
 class _Stream:
-    """One direction's messages under way are in ``queue``, by receiver."""
+    """A stream between two nodes. ``queue`` holds the messages in flight, by receiver."""
 
     queue: dict[NodeName, deque[tuple[int, bytes]]]
     is_pumping: dict[NodeName, None] = field(default_factory=dict)
     told: dict[NodeName, None] = field(default_factory=dict)
-    """The ends that know of it."""
+    """The ends that have been notified of the stream."""
 
 
 class Network:
-    """All streams, and what is wrong with the links."""
+    """All streams, and the faults of the links."""
 
     def __init__(self, clock: Clock, rng: Rng) -> None:
         self._clock = clock
@@ -114,10 +114,10 @@ class Network:
         self.reset_chance = 0.0
         """Probability that sending one message resets its stream."""
 
-    # Who wants to talk
+    # Endpoints
 
     def attach(self, name: NodeName, end: Endpoint) -> None:
-        """An agent began to listen; streams of its node's earlier life end here at the latest."""
+        """Register an agent that has begun to listen, and drop any streams of its predecessor."""
         for pair in [pair for pair in self._streams if name in pair]:
             self._drop(pair, self._streams[pair])
         self._ends[name] = end
@@ -128,7 +128,7 @@ class Network:
         self._dial_again(name)
 
     def detach(self, name: NodeName, *, is_silent: bool) -> None:
-        """An agent is gone; its kernel resets the streams, unless the machine is gone as well."""
+        """Unregister an agent. Its kernel resets the streams, unless the machine is off (``is_silent``)."""
         self._ends.pop(name, None)
         self.datagrams.detach(name)
         delay = HEARTBEAT_TIMEOUT_USEC if is_silent else self._delay()
@@ -140,13 +140,13 @@ class Network:
             del self._wanted[pair]
 
     def mute(self, name: NodeName) -> None:
-        """An agent stands still: it says nothing any more, and its peers give its streams up."""
+        """Mark an agent as frozen. It sends no heartbeats, so its peers close its streams."""
         self._mute[name] = None
         for pair in [pair for pair in self._streams if name in pair]:
             self._notice_later(pair, lambda: name in self._mute, partial(_others, pair, name))
 
     def unmute(self, name: NodeName) -> None:
-        """An agent goes on."""
+        """Mark an agent as running again."""
         self._mute.pop(name, None)
         self._dial_again(name)
 
@@ -156,7 +156,7 @@ class Network:
         self._dial((name, peer))
 
     def unwant(self, name: NodeName, peer: NodeName) -> None:
-        """Drop a peer's streams, and call it no more."""
+        """Close the stream to a peer, and stop connecting to that peer."""
         self._wanted.pop((name, peer), None)
         pair = _pair(name, peer)
         if pair in self._streams:
@@ -183,7 +183,7 @@ class Network:
         self.datagrams.send(source, target, data, self.delay_usec)
 
     def is_cut(self, source: NodeName, target: NodeName) -> bool:
-        """Whether nothing arrives on the way from one node to another."""
+        """Whether the link from ``source`` to ``target`` is cut."""
         return (source, target) in self._cut
 
     def is_heard(self, name: NodeName, peer: NodeName) -> bool:
@@ -192,7 +192,7 @@ class Network:
         return has_ears and peer not in self._mute and (peer, name) not in self._cut
 
     def reset(self, name: NodeName, peer: NodeName) -> None:
-        """Reset the stream of a pair; both ends learn of it at once."""
+        """Reset the stream between two nodes, and notify both ends immediately."""
         pair = _pair(name, peer)
         if pair in self._streams:
             self._drop(pair, self._streams[pair])
@@ -226,7 +226,7 @@ class Network:
                 self._dial(pair)
 
     def _drop(self, pair: Pair, stream: _Stream, silent: tuple[NodeName, ...] = ()) -> None:
-        """End a stream; ``silent`` are the ends that only do not hear the other one any more."""
+        """End a stream; ``silent`` lists the ends that see a heartbeat timeout instead of a reset."""
         if self._streams.get(pair) is not stream:
             return
         del self._streams[pair]
@@ -236,13 +236,13 @@ class Network:
         self._dial(pair)
 
     def _drop_soon(self, pair: Pair) -> None:
-        """End a stream after whatever an end is doing with it: what else that says is lost as well."""
+        """End a stream after the current step. Further messages of that step are lost too."""
         self._clock.after(0, partial(self._drop, pair, self._streams[pair]))
 
     def _notice_later(
         self, pair: Pair, is_still_so: Callable[[], bool], silent: Callable[[], tuple[NodeName, ...]]
     ) -> None:
-        """Give a stream up when its heartbeats have been missing for long enough."""
+        """Close a stream after the heartbeat timeout, if ``is_still_so()`` holds by then."""
         stream = self._streams.get(pair)
 
         def noticed() -> None:
@@ -275,12 +275,12 @@ class Network:
     # Links
 
     def cut(self, name: NodeName, peer: NodeName) -> None:
-        """Swallow everything between two nodes, both ways."""
+        """Cut the link between two nodes silently, in both directions."""
         self.cut_one_way(name, peer)
         self.cut_one_way(peer, name)
 
     def cut_one_way(self, source: NodeName, target: NodeName) -> None:
-        """Swallow everything on the way from one node to another; the other way stays as it is."""
+        """Cut the link from ``source`` to ``target`` silently, and leave the other direction unchanged."""
         way = (source, target)
         if way in self._cut:
             return
@@ -288,7 +288,7 @@ class Network:
         number = self._cut[way] = self._cuts
 
         def silent() -> tuple[NodeName, ...]:
-            # Who gives the stream up resets it, which the other end hears unless its link is cut as well.
+            # The end that times out resets the stream. The other end sees that unless its link is cut too.
             return (target, source) if (target, source) in self._cut else (target,)
 
         self._notice_later(_pair(*way), lambda: self._cut.get(way) == number, silent)
@@ -308,14 +308,14 @@ class Network:
                 self._pump(pair, stream, target)
 
     def isolate(self, side: Callable[[NodeName], bool], names: tuple[NodeName, ...]) -> None:
-        """Cut all links between those for whom ``side`` holds and the others."""
+        """Cut all links between the nodes for which ``side`` is true and the other nodes."""
         for name in names:
             for peer in names:
                 if side(name) and not side(peer):
                     self.cut(name, peer)
 
     def unplug(self, name: NodeName, names: tuple[NodeName, ...]) -> None:
-        """Pull a machine's cable: it is cut off from all others, and its kernel says so."""
+        """Unplug a machine's cable: cut it off from all others, and let its kernel report that."""
         self.isolate(lambda one: one == name, names)
         if name not in self._unplugged:
             self._unplugged[name] = None

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stand-in for PID 1 of one node: units that take time, fail, crash, restart and go down in order.
+"""A model of a node's PID 1, with units that take time, fail, crash, restart and stop in order.
 
-It knows units, jobs, conditions, waiters and cgroups, and nothing of clusters. What it leaves out: start
-limits, job modes other than replace, job timeouts, and unit types whose life differs from a target's, a
-oneshot's or a notifying service's.
+It models units, jobs, conditions, waiters and control groups, and knows nothing of the cluster. It omits
+start limits, job modes other than replace, and job timeouts except as an injected fault. All units behave
+like a target, a oneshot service or a notify service.
 """
 
 from collections.abc import Callable
@@ -32,11 +32,11 @@ class ServiceManager:
         self._units: dict[UnitName, Unit] = {}
         self._jobs: dict[UnitName, Job] = {}
         self._bound: dict[UnitName, None] = {}
-        """Units to be stopped because one that they are bound to went down by itself."""
+        """Units that have to stop because a unit in their BindsTo= has stopped without a job."""
         self._is_settling = self._is_dead = False
         self._powered_down: Callable[[], None] | None = None
 
-    # What others see
+    # Queries
 
     def show(self, unit: UnitName) -> LocalUnit:
         """Return a unit as D-Bus would show it."""
@@ -65,7 +65,7 @@ class ServiceManager:
         return self._jobs[unit].verb if unit in self._jobs else ""
 
     def is_busy(self) -> bool:
-        """Whether anything is queued or under way that does not wait for the cluster's word."""
+        """Whether any job is queued or running, except Synod's own and those waiting for the cluster."""
         waiting = {
             unit.waiter.subject
             for unit in self._units.values()
@@ -76,7 +76,7 @@ class ServiceManager:
     # Requests
 
     def run(self, verb: str, unit: UnitName, listener: Listener) -> None:
-        """Enqueue a job, mode replace; ``error`` when there is no such unit or the machine goes down."""
+        """Enqueue a job in mode replace. The result is ``error`` for an unknown unit or in a shutdown."""
         is_startable = self._files.get(unit) is not None and self._powered_down is None
         if not is_startable and (verb != "stop" or not self._is_loaded(unit)):
             listener("error")
@@ -90,11 +90,11 @@ class ServiceManager:
             self._enqueue({unit: verb}, listener)
 
     def _is_loaded(self, unit: UnitName) -> bool:
-        """Whether there is such a unit; one that runs outlives its file."""
+        """Whether a unit exists. A loaded unit remains after its file was removed."""
         return self._files.get(unit) is not None or unit in self._units
 
     def boot(self, units: list[UnitName], listener: Listener) -> None:
-        """Start what is enabled, in one transaction, and say when its last job is done."""
+        """Start the enabled units in a single transaction, and call ``listener`` after their last job."""
         left = dict.fromkeys((DRAIN, *units), "start")
 
         def done(unit: UnitName) -> None:
@@ -111,14 +111,14 @@ class ServiceManager:
         for job in starts.values():
             self._finish(job, "canceled", is_recursive=False)
         for name, unit in list(self._units.items()):
-            # The stop that replaces a start is carried on; that of a unit at rest is dropped.
+            # A stop that replaces a start job propagates through PartOf=. The stop of an idle unit does not.
             is_spared = unit.file.outlives_shutdown and starts.keys().isdisjoint(unit.file.part_of)
             if unit.active not in DOWN_STATES and not is_spared:
                 self._install(name, "stop")
         self._settle()
 
     def die(self) -> None:
-        """Lose power: no timer of this boot does anything any more."""
+        """Lose power: end all processes, and cancel all timers of this boot."""
         self._is_dead = True
         for name, unit in list(self._units.items()):
             unit.life += 1
@@ -134,7 +134,7 @@ class ServiceManager:
             self._settle()
 
     def time_out(self, unit: UnitName) -> None:
-        """End a unit's job as JobTimeoutSec= does; what it has begun goes on."""
+        """End a unit's job as JobTimeoutSec= does. The operation that the job has begun continues."""
         self._finish(self._jobs[unit], "timeout")
         self._settle()
 
@@ -149,7 +149,7 @@ class ServiceManager:
         self._settle()
 
     def reload(self) -> None:
-        """Take in files that changed."""
+        """Reload the unit files."""
         for name, unit in self._units.items():
             unit.file = self._files.get(name) or unit.file
         self._settle()
@@ -182,7 +182,7 @@ class ServiceManager:
         self._around.changed(unit)
 
     def _settle(self) -> None:
-        """Begin whatever can begin, until nothing can."""
+        """Run jobs until no job is runnable."""
         if self._is_settling or self._is_dead:
             return
         self._is_settling = True
@@ -203,7 +203,7 @@ class ServiceManager:
         return next(blockers(self._files, self._jobs, job), None) is None
 
     def _stop_bound(self) -> bool:
-        """Stop one unit that is bound to one that is down; return whether there was any."""
+        """Enqueue a stop of one unit whose BindsTo= dependency is down; return whether there was one."""
         for name, unit in self._units.items():
             is_due = name in self._bound and unit.active not in DOWN_STATES
             if not is_due and unit.active == "active" and name not in self._jobs:
@@ -240,7 +240,7 @@ class ServiceManager:
     def _perform(self, job: Job) -> None:
         job.is_running = True
         if job.verb == "start" and self._unit(job.unit).sub == "auto-restart":
-            job.verb = "restart"  # so the conditions are looked at
+            job.verb = "restart"  # so that the conditions are checked
         result = self._start(job.unit) if job.verb == "start" else self._stop(job.unit)
         if result == "again":
             job.is_running, job.is_put_off = False, True
@@ -257,7 +257,7 @@ class ServiceManager:
             return ""
         if unit.is_kept(self._around.exists):
             return "done"
-        # Only with After= (unit_verify_deps() of systemd): without it both start at once, in any order.
+        # Only with After= (systemd's unit_verify_deps()). Without it, both units start concurrently.
         ordered = (other for other in unit.file.binds_to if other in unit.file.after)
         if any(self._unit(other).active != "active" for other in ordered):
             return "dependency"
@@ -326,7 +326,7 @@ class ServiceManager:
             self._later(name, restart_usec, lambda: self._restart(name))
 
     def _restart(self, name: UnitName) -> None:
-        """Start again what has failed, unless it waits to be stopped: then only a start brings it back."""
+        """Restart a failed unit, unless it has a stop job. In that case only a new start brings it back."""
         if self.job_of(name) != "stop":
             self._enqueue({name: "restart"}, lambda _: None)
 
@@ -401,7 +401,7 @@ class ServiceManager:
         return known
 
     def _move(self, name: UnitName, active: str, sub: str) -> None:
-        """Enter a state, and draw the conclusions for the unit's job and for what is bound to it."""
+        """Change a unit's state, and update its job and the units that are bound to it."""
         unit = self._unit(name)
         old, unit.active, unit.sub = unit.active, active, sub
         self._around.moved(name, old, active)

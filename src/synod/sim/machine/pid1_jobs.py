@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Jobs and transactions of PID 1: what one request pulls in, what merges, what waits for what.
+"""The jobs and transactions of PID 1: which jobs a request pulls in, and how jobs merge and are ordered.
 
-The rules are those of systemd(1) and systemd.unit(5) ("Requires=", "BindsTo=", "PartOf=", "After=");
-of two ordered units a stop goes first, whatever their order.
+The rules are those of systemd(1) and systemd.unit(5) ("Requires=", "BindsTo=", "PartOf=", "After="). If one
+of two ordered units stops and the other starts, the stop runs first, regardless of the order.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -14,10 +14,10 @@ from synod.model.unit_state import DOWN_STATES
 from synod.sim.machine.unit_files import UnitFiles
 
 Listener = Callable[[str], None]
-"""Told the result of a job, in systemd's words."""
+"""Called with the result of a job, such as "done" or "canceled"."""
 
 FIRST: Final = ("stop", "restart")
-"""Of two ordered units with jobs the later one goes first when its job is one of these."""
+"""The job types that run in reverse order: such a job of a later unit precedes an earlier unit's job."""
 
 
 @dataclass(slots=True, eq=False)
@@ -28,29 +28,29 @@ class Job:
     verb: str
     is_running: bool = False
     is_put_off: bool = False
-    """It could not be begun as the unit is; tried again when that changes."""
+    """Whether the job cannot begin in the unit's current state. It is retried when that changes."""
     listeners: list[Listener] = field(default_factory=list)
 
 
 def merge(known: str | None, verb: str) -> str:
-    """Return the verb that does both; a stop and a start cannot be merged, the newer one wins."""
+    """Return the job type that covers both jobs. A stop cannot be merged, so the newer job wins."""
     if known is not None and "stop" not in (known, verb) and known != verb:
         return "restart"
     return verb
 
 
 def is_conflicting(known: str, verb: str) -> bool:
-    """Whether a new job cancels the one that there is."""
+    """Whether a new job cancels the existing job."""
     return known != verb and "stop" in (known, verb)
 
 
 def _is_redundant(verb: str, active: str) -> bool:
-    """Whether a unit is already what a job would make of it."""
+    """Whether a unit is already in the state that a job would bring it to."""
     return (verb == "start" and active == "active") or (verb == "stop" and active in DOWN_STATES)
 
 
 def outcome(job: Job, active: str) -> tuple[str, bool]:
-    """Return the result that a new ActiveState gives a job, if any, and whether the job explains it."""
+    """Return the job result that a new ActiveState causes, or "", and whether the job expected it."""
     if job.verb == "start":
         if active == "active":
             return "done", True
@@ -68,10 +68,10 @@ def transaction(
     state_of: Callable[[UnitName], str],
     jobs: Mapping[UnitName, Job],
 ) -> dict[UnitName, str]:
-    """Return the jobs that a request installs, by the ActiveState of units and the jobs that there are.
+    """Return the jobs that a request installs, given the units' ActiveState and the existing jobs.
 
-    One that would change nothing is dropped, and with it all that only this one has pulled in: see
-    transaction_drop_redundant() and transaction_collect_garbage() of systemd.
+    A redundant job is dropped, together with the jobs that only it has pulled in. See systemd's
+    transaction_drop_redundant() and transaction_collect_garbage().
     """
     plan: dict[UnitName, str] = {}
 
@@ -93,7 +93,7 @@ def transaction(
 
     for unit, verb in anchors.items():
         pull_in(unit, verb)
-        plan.setdefault(unit, verb)  # of a unit whose file is gone, the one that is loaded counts
+        plan.setdefault(unit, verb)  # a loaded unit gets its job even if its file is gone
     return plan
 
 

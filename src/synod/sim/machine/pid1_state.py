@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What PID 1 of the simulated machine keeps of a unit, and what it touches outside of itself."""
+"""The simulated PID 1's state of a unit, and its interface to the rest of the machine."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ from synod.sim.machine.unit_files import Behaviour, UnitFile
 
 @dataclass(slots=True, eq=False)
 class Waiter:
-    """A process of a template unit that asks the agent and exits with the answer."""
+    """The process of a template unit, which sends a request to the agent and exits with the reply."""
 
     unit: UnitName
     verb: str
@@ -25,19 +25,19 @@ class Waiter:
 
 
 class Environment(Protocol):
-    """What PID 1 touches outside of itself."""
+    """The interface through which PID 1 reaches the rest of the machine."""
 
     def exists(self, path: str) -> bool:
         """Whether a file below /run/synod exists."""
 
     def changed(self, unit: UnitName) -> None:
-        """Take note of a signal: a unit's state, job or cgroup changed."""
+        """Handle the signal that a unit's state, job or control group has changed."""
 
     def job_new(self, unit: UnitName) -> None:
-        """Take note of the signal JobNew."""
+        """Handle the signal JobNew."""
 
     def job_removed(self, unit: UnitName, result: str) -> None:
-        """Take note of the signal JobRemoved, which is a change of the unit as well."""
+        """Handle the signal JobRemoved, which also counts as a change of the unit."""
 
     def ask(self, waiter: Waiter) -> None:
         """Let a waiter's process run."""
@@ -46,10 +46,10 @@ class Environment(Protocol):
         """Note that a waiter was killed."""
 
     def moved(self, unit: UnitName, old: str, new: str) -> None:
-        """Take note of a change of ActiveState, at the moment at which it happens."""
+        """Handle a change of ActiveState, without the delay of a signal."""
 
     def populated(self, unit: UnitName, *, is_populated: bool) -> None:
-        """Take note that the first process of a unit was started, or the last one ended."""
+        """Handle the start of a unit's first process, or the end of its last process."""
 
 
 @dataclass(slots=True)
@@ -65,26 +65,26 @@ class Unit:
     """How often its process was started."""
     reloads: int = 0
     life: int = 0
-    """Grows whenever timers set earlier are void."""
+    """A counter that is incremented to cancel the unit's pending timers."""
     waiter: Waiter | None = None
     behaviour: Behaviour = field(default_factory=Behaviour)
     was_skipped: bool = False
     has_worked: bool = False
 
     def is_kept(self, exists: Callable[[str], bool]) -> bool:
-        """Whether a condition keeps it from starting now."""
+        """Evaluate the unit's conditions, record the result, and return whether its start is skipped."""
         file, self.has_worked = self.file, False
         self.was_skipped = self.behaviour.is_skipped or not all(map(exists, file.needs))
         self.was_skipped = self.was_skipped or (bool(file.needs_not) and all(map(exists, file.needs_not)))
         return self.was_skipped
 
     def is_over(self) -> bool:
-        """Whether it has no more to do now that its start has succeeded."""
+        """Record a successful start, and return whether the unit ends with it, like a oneshot."""
         self.has_worked = self.behaviour.is_brief
         return self.has_worked
 
     def reload(self, around: Environment, now: int) -> str:
-        """Reload the unit, and let its hold pass that on where it has to; return the result of the job."""
+        """Reload the unit, and let its hold propagate the reload if needed; return the job's result."""
         if self.active != "active":
             return "failed"
         self.reloads += 1

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Unit files as PID 1 of a member loads them: what synod-generator writes, and the template units.
+"""The unit files that a member's PID 1 loads: the output of synod-generator, and the template units.
 
-Held equal by hand to generators/synod-generator and units/; conditions are paths below /run/synod.
+This module has to be kept in step with generators/synod-generator and units/ by hand. Conditions are paths
+below /run/synod.
 """
 
 from dataclasses import dataclass, field
@@ -19,12 +20,12 @@ GRANT: Final = "grant/"
 UP: Final = "up/"
 STOP: Final = "stop/"
 SAVED_STATE: Final = "state/"
-"""Files and folders below /run/synod that conditions look at."""
+"""The files and directories below /run/synod that the simulator models."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitFile:
-    """What PID 1 knows of a unit."""
+    """The configuration of a unit, as PID 1 has loaded it."""
 
     unit: UnitName
     requires: tuple[UnitName, ...] = ()
@@ -36,56 +37,56 @@ class UnitFile:
     needs: tuple[str, ...] = ()
     """Paths without which a start is skipped."""
     needs_not: tuple[str, ...] = ()
-    """Paths that make a start needless when all of them exist."""
+    """Paths that cause a start to be skipped if all of them exist."""
     asks_at_start: str = ""
-    """What the waiter that is ExecStart= asks the agent: place or want."""
+    """The request that the waiter in ExecStart= sends to the agent: place or want."""
     asks_at_stop: str = ""
-    """What the waiter that is ExecStop= asks: release or leave."""
+    """The request that the waiter in ExecStop= sends: release or leave."""
     passes_reload: bool = False
-    """Whether its hold is reloaded with it, and asks the agent to pass that on."""
+    """Whether a reload also reloads the hold, which asks the agent to propagate it."""
     timeout_usec: int = 100 * USEC_PER_SEC
     """How long a waiter may take."""
 
     outlives_shutdown: bool = False
-    """Whether a shutdown leaves it to the very end (DefaultDependencies=no)."""
+    """Whether the unit keeps running during a shutdown (DefaultDependencies=no)."""
 
     @property
     def subject(self) -> UnitName:
-        """The unit that an instance of one of our templates stands beside, or the unit itself."""
+        """The unit that an instance of a Synod template refers to; for any other unit, the unit itself."""
         prefix, _, instance = self.unit.partition("@")
         return UnitName(instance.rpartition(".")[0]) if prefix.startswith("synod-") else self.unit
 
 
 @dataclass(slots=True, kw_only=True)
 class Behaviour:
-    """How a service of ours behaves on one node; spans are microseconds."""
+    """The behaviour of a simulated service on a node. Times are in microseconds."""
 
     start_usec: int = 20 * USEC_PER_MSEC
     stop_usec: int = 20 * USEC_PER_MSEC
     linger_usec: int = 0
     """How long a process stays in the cgroup after the unit went inactive."""
     stuck: int = 0
-    """Stops after which it runs on, from now on."""
+    """The number of further stops that the service survives."""
     failures: int = 0
-    """Starts that fail, from now on."""
+    """The number of further starts that fail."""
     is_unclean: bool = False
-    """Whether a stop leaves it failed, as a program does that exits with 143, or a killed ExecStartPre=."""
+    """Whether a stop leaves the unit failed, as after exit status 143 or a killed ExecStartPre=."""
     is_skipped: bool = False
     """Whether a condition of its own keeps it from starting."""
     is_brief: bool = False
-    """Whether it is over when its start is, as a oneshot without RemainAfterExit=: it is never active."""
+    """Whether it ends with its start and is never active, like a oneshot without RemainAfterExit=."""
     restart_usec: int | None = None
     """RestartSec= of a unit with Restart=on-failure."""
 
     def survives_stop(self) -> bool:
-        """Whether the service runs on after a stop, this time."""
+        """Return whether the service survives this stop, and count down ``stuck``."""
         is_stuck = self.stuck > 0
         self.stuck -= is_stuck
         return is_stuck
 
 
 def annotated(spec: UnitSpec, *, remote: set[UnitName], passes_reload: bool = False) -> UnitFile:
-    """Return a unit with the drop-in that the generator writes, where Nodes= keeps the ``remote`` off."""
+    """Return a unit with the generator's drop-in; ``remote`` lists the units that Nodes= excludes here."""
     gate = gate_of(spec.unit)
     requires, wants, after = [gate], [hold_of(spec.unit)], [gate]
     for names, mirror, found in (
@@ -145,7 +146,7 @@ def of_synod(unit: UnitName) -> UnitFile | None:
 
 @dataclass(slots=True)
 class UnitFiles:
-    """All files of one node, and their edges read backwards."""
+    """All unit files of a node, and their reverse dependencies."""
 
     node: NodeName
     specs: dict[UnitName, UnitSpec] = field(default_factory=dict)
@@ -153,7 +154,7 @@ class UnitFiles:
     """Units that have a file whether they are annotated or not."""
     masked: dict[UnitName, None] = field(default_factory=dict)
     reading_usec: int = 0
-    """How much longer than usual a new agent reads them: for a thousand it takes ten seconds."""
+    """Extra time that a new agent takes to read the units. A thousand real units take ten seconds."""
     _loaded: dict[UnitName, UnitFile] = field(default_factory=dict)
     _reverse: dict[UnitName, "Reverse"] | None = None
 
@@ -169,7 +170,7 @@ class UnitFiles:
             self._loaded[spec.unit] = annotated(spec, remote=remote, passes_reload=spec.unit in listened_to)
 
     def mask(self, unit: UnitName) -> None:
-        """Take a unit's annotation and its edges away, as a mask and the reload after it do."""
+        """Remove a unit's annotation and dependencies, as masking it and reloading does."""
         self.load({name: spec for name, spec in self.specs.items() if name != unit})
         self.masked[unit] = None
         self._loaded[unit] = UnitFile(unit=unit)
@@ -185,7 +186,7 @@ class UnitFiles:
         return file
 
     def reverse(self, unit: UnitName) -> "Reverse":
-        """Return who names the unit."""
+        """Return the reverse dependencies of a unit."""
         if self._reverse is None:
             self._reverse = {}
             for file in self._loaded.values():
@@ -203,7 +204,7 @@ class UnitFiles:
 
 @dataclass(slots=True)
 class Reverse:
-    """Who names a unit, by what."""
+    """The units that refer to a unit, by type of dependency."""
 
     required_by: list[UnitName] = field(default_factory=list)
     bound_by: list[UnitName] = field(default_factory=list)

@@ -30,7 +30,7 @@ class Watchdog:
 
     @property
     def left(self) -> int:
-        """How much is left of it, when PID 1 is punctual."""
+        """The microseconds until the deadline, ignoring the lateness of PID 1's timer; 0 if disarmed."""
         return 0 if self._end is None else max(0, self._end - self._clock.now)
 
     def arm(self) -> None:
@@ -43,7 +43,7 @@ class Watchdog:
         self._until = self._end = None
 
     def ping(self, end: int) -> None:
-        """Take a keep-alive message, which may also bring the end nearer."""
+        """Handle a keep-alive message that sets the deadline to ``end``, which may also be earlier."""
         if self._end is not None:
             is_sooner = end < self._end
             self._set(end)
