@@ -3,13 +3,13 @@
 
 An agent that starts while etcd is unreachable begins with the copy on disk. The copy is committed but may be
 stale, like the state of a partitioned node, so the engine does not act on it before etcd has accepted this
-agent's registration (engine/node.py, law 3). No request to etcd depends on the copy, and nothing waits for
-its writes. It has the format of the embedded log, so one writer and one set of tools serve both.
+agent's registration (engine/node.py, invariant 3). No request to etcd depends on the copy, and nothing waits
+for its writes. It has the format of the embedded log, so the same writer and tools serve both.
 
 The replay buffer holds the entries delivered since the host last offered its state. A snapshot must contain
-the log's deduplication state as of its last entry, while the log has moved on, so requests are replayed from
-the buffer up to the entry that the host names. Every node does this, because any node may be the next
-leader; only the leader writes the snapshot.
+the deduplication table as of its last entry, but the log has advanced since. So the requests in the buffer
+are replayed up to the entry that the host names. Every node does this, because any node may be the next
+leader. Only the leader writes the snapshot to etcd.
 """
 
 from collections import deque
@@ -30,22 +30,22 @@ class BatchEnd:
 
     revision: int
     batches: int
-    """How many were written up to here."""
+    """The number of batches up to and including this batch."""
 
     index: Index
-    """Of its last entry."""
+    """The index of the batch's last entry."""
 
 
 class ReplayBuffer:
-    """The entries delivered between one state that the host offers and the next."""
+    """The entries delivered since the host last offered its state for a snapshot."""
 
     def __init__(self) -> None:
         self.restart(BatchEnd(revision=0, batches=0, index=Index(0)), Index(0), Term(0), ())
 
     def restart(self, place: BatchEnd, index: Index, term: Term, heard: Iterable[Heard]) -> None:
-        """Begin after entry ``index``, as a snapshot says; ``place`` is its last whole batch."""
+        """Restart after a snapshot that ends at ``index``. ``place`` is its last complete batch."""
         self.place = place
-        """The last batch all of which was passed."""
+        """The last batch that has been replayed completely."""
 
         self.index = index
         self.term = term
@@ -53,11 +53,11 @@ class ReplayBuffer:
         self._ahead: deque[tuple[BatchEnd, Term, tuple[ReqId, ...]]] = deque()
 
     def add(self, place: BatchEnd, term: Term, reqs: tuple[ReqId, ...]) -> None:
-        """Note a batch that was delivered."""
+        """Record a delivered batch."""
         self._ahead.append((place, term, reqs))
 
     def go_to(self, index: Index) -> bool:
-        """Go on to an entry that was delivered; return False when it is not ahead."""
+        """Replay up to ``index``. Return False if that entry was already replayed, or not delivered."""
         if not self._ahead or not self.index < index <= self._ahead[-1][0].index:
             return False
         while self.index < index:
@@ -75,17 +75,17 @@ class DiskCache:
     """The entries delivered to the host, to be written to the local disk."""
 
     def __init__(self, durable: Durable | None) -> None:
-        """Begin with what the disk has; None: this node keeps nothing."""
+        """Start from the copy on disk. With None, this node keeps no copy."""
         self._is_kept = durable is not None
         self._durable = durable if durable is not None else Durable()
         snapshot = self._durable.snapshot
         self.index = snapshot.index if snapshot is not None else Index(0)
-        """The host was told everything up to here, but for a snapshot that is the first that it is told."""
+        """The host has the entries up to this index, once recall() has delivered the initial snapshot."""
 
-        self._recalled: Committed | None = None  # the last entry that came from the disk
+        self._recalled: Committed | None = None  # the last entry read from the disk
         self._entries: list[Entry] = []
         self._snapshot: Snapshot | None = None
-        self._awaited: Index | None = None  # a snapshot ahead of the disk: what follows it has to wait
+        self._awaited: Index | None = None  # snapshot being written; later entries wait for it
         self._seq = 0
 
     def recall(self, replay_buffer: ReplayBuffer) -> Iterator[Install | Committed]:
@@ -111,14 +111,14 @@ class DiskCache:
             yield self._recalled
 
     def contradicts(self, entry: Committed) -> bool:
-        """Whether the disk has something else in the place of an entry that etcd has."""
+        """Whether ``entry`` from etcd differs from the last entry read from disk, at the same index."""
         recalled = self._recalled
         return recalled is not None and recalled.index == entry.index and recalled != entry
 
-    # What is new
+    # New entries and snapshots
 
     def add(self, entry: Committed) -> None:
-        """Keep an entry that the host is told."""
+        """Record an entry that is delivered to the host."""
         self.index = entry.index
         if self._is_kept:
             self._entries.append(
@@ -126,19 +126,19 @@ class DiskCache:
             )
 
     def begin_after(self, snapshot: Snapshot) -> None:
-        """Begin anew after a snapshot that the host gets in the place of its state."""
+        """Restart the copy after a snapshot that replaces the host's state."""
         self.index = snapshot.index
         self._entries.clear()
         if self._is_kept:
             self._snapshot, self._awaited = snapshot, snapshot.index
 
     def shorten(self, snapshot: Snapshot) -> None:
-        """Keep a snapshot in the place of the entries up to its own, unless the disk is still at another."""
+        """Compact the copy with a snapshot, unless an installed snapshot is still being written."""
         if self._is_kept and self._awaited is None:
             self._snapshot = snapshot
 
     def take_unsaved(self) -> Persist | None:
-        """Return what has to be written now, if anything."""
+        """Return the Persist for the unsaved changes, or None if there are none."""
         snapshot, self._snapshot = self._snapshot, None
         entries: tuple[Entry, ...] = ()
         if self._awaited is None:
@@ -152,7 +152,7 @@ class DiskCache:
         )
 
     def hear(self, event: SnapshotPersisted | PersistFailed) -> None:
-        """Go on after a snapshot that is durable; after a failure keep nothing more."""
+        """Resume writing entries when the snapshot is durable. After a failure, stop keeping the copy."""
         if isinstance(event, PersistFailed):
             self._is_kept, self._snapshot, self._awaited = False, None, None
             self._entries.clear()

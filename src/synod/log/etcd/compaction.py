@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Snapshots in etcd, and what may be forgotten then: old entries, older snapshots, etcd's own history.
+"""Writes snapshots to etcd, and deletes old entries, older snapshots and etcd's own history.
 
-Only the leader writes them, and every step depends on its key: a second one that still takes itself for the
-leader changes nothing. The pieces come first, and count for nothing until the anchor names them.
+Only the leader writes snapshots. Every step is conditional on its leader key, so a deposed leader changes
+nothing. The parts of a snapshot are written first, and take effect only when the anchor refers to them.
 """
 
 from collections.abc import Callable
@@ -36,7 +36,7 @@ from synod.log.protocol.snapshot import Snapshot, encode_snapshot
 
 
 class Compaction:
-    """What the leader does so that etcd does not fill up."""
+    """The leader's housekeeping, which keeps etcd from filling up."""
 
     def __init__(self, state: State, reader: Reader, election: Election, cache: DiskCache) -> None:
         self._state = state
@@ -45,12 +45,12 @@ class Compaction:
         self._cache = cache
         self._is_writing = False
         self._forget_at: Usec | None = None
-        self._old_revision = 0  # what may be forgotten then
+        self._old_revision = 0  # the revision to compact at that time
 
     # Snapshots
 
     def compact(self, event: Compact) -> None:
-        """Write a snapshot of what the host has come to: here, and while leading in etcd as well."""
+        """Write a snapshot of the host's state to the local copy, and on the leader also to etcd."""
         replay_buffer = self._reader.replay_buffer
         if not replay_buffer.go_to(event.index) or not replay_buffer.term:
             return
@@ -76,27 +76,27 @@ class Compaction:
         if before is not None and before.revision >= anchor.revision:
             self._is_writing = False
             return
-        # What another leader may have begun to write under the same names is in the way.
+        # Delete any parts that another leader has begun to write under the same keys.
         prefix = self._state.keys.parts(anchor.revision)
         names = (prefix, end_of(prefix))
-        # One copy of a request that was sent twice may arrive late, when the pieces are this node's own.
+        # A duplicate of this request may arrive late, and must not delete this node's new parts.
         is_as_read = is_older(*names, response.revision)
         self._step((delete(*names),), lambda _: self._write(anchor, parts, 0, before), is_as_read)
 
     def _step(self, what: tuple[Json, ...], then: Callable[[Response], None], *when: Json) -> None:
-        """Do something that only the leader may do, and go on if it was done."""
+        """Run a transaction on the condition that this node leads, and call ``then`` if it succeeds."""
 
         def answered(response: Response | RequestFailure) -> None:
             if isinstance(response, Response) and response.succeeded:
                 then(response)
             else:
-                self._is_writing = False  # the host offers its state again
+                self._is_writing = False  # the host will offer its state again
 
         leads = is_created_at(self._state.keys.leader, self._election.created)
         self._state.ask(TXN, txn(*what, when=(leads, *when)), answered)
 
     def _write(self, anchor: Anchor, parts: list[bytes], number: int, before: Anchor | None) -> None:
-        """Write the pieces one after the other, then let the anchor name them."""
+        """Write the parts one after the other, and then the anchor that refers to them."""
         if number < len(parts):
             name = f"{self._state.keys.parts(anchor.revision)}{number:04x}"
             self._step((put(name, parts[number]),), lambda _: self._write(anchor, parts, number + 1, before))
@@ -113,7 +113,8 @@ class Compaction:
             delete(keys.snapshots, keys.parts(anchor.revision)),
         ]
         if before is not None:
-            # Who had read less than the last snapshot has written by now; if not, it is left for later.
+            # Delete the batches whose writers had not yet read up to the previous snapshot. If such a batch
+            # is newer than this snapshot, the deletion is left to a later snapshot.
             old = (keys.entries, keys.entries_before(before.revision))
             steps.append(nested(txn(delete(*old), when=(is_older(*old, anchor.revision),))))
         self._step(tuple(steps), self._done)
@@ -125,11 +126,11 @@ class Compaction:
 
     @property
     def deadline(self) -> Usec | None:
-        """When etcd may forget a part of its history."""
+        """The time of the next compaction of etcd's history."""
         return self._forget_at if self._election.is_leading else None
 
     def tick(self) -> None:
-        """Let etcd forget what is older than HISTORY_USEC."""
+        """Compact the part of etcd's history that is older than HISTORY_USEC."""
         if not self._election.is_leading:
             self._forget_at = None
         elif self._forget_at is None:
@@ -143,7 +144,7 @@ class Compaction:
 
 
 def _anchor_in(response: Response) -> Anchor | None:
-    """Return the anchor that was found; None also for one that nobody could have read."""
+    """Return the anchor in the response, or None if it is missing or cannot be decoded."""
     try:
         return decode_value(Anchor, response.pairs[0].value) if response.pairs else None
     except MalformedError:

@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Leader election: the leader holds a key that is created only if it does not exist, under an etcd lease.
 
-The term is the revision that created the key, so it only grows. The leader rewrites its key periodically. A
-node that sees no such write deletes the key, on the condition that it is unchanged, and campaigns first. The
-lease expires later, in case all other nodes are down. Safety depends on neither: whenever leadership
-matters, a node confirms it with a linearizable read (read_index.py).
+The term is the revision that created the key, so it only increases. The leader rewrites its key
+periodically. A node that sees no such write deletes the key, on the condition that it is unchanged, and
+campaigns first. The etcd lease expires later, in case all other nodes are down. Safety depends on neither:
+whenever leadership matters, a node confirms it with a linearizable read (read_index.py).
 
-When did any earlier leader last confirm anything? A new one has to know, since leases count from there
-(engine/fencing/lease.py). Leaders confirm only what was asked within MARK_USEC after they began to write
-their key. The successor has read all of that in order before its own key: so it counts from when the last of
-these writes came here, and MARK_USEC more; and at the latest from its own election, for what etcd answered
-with the old key in place it answered before the new one was created.
+A new leader must know the latest time at which an earlier leader can have confirmed a request, because it
+counts the nodes' leases from then (engine/fencing/lease.py). There are two bounds, and the earlier applies:
+
+- A leader confirms only requests made within MARK_USEC after it began to write its key. The successor reads
+  all those writes before its own key. So the bound is the arrival of the last write plus MARK_USEC.
+- etcd answered every poll that found the old key before it created the new key. So the successor's own
+  election is also a bound.
 """
 
 from typing import Final
@@ -42,44 +44,44 @@ _LIFE_LIMIT: Final = 1 << 62
 
 
 class Election:
-    """Who leads, and this node's part in it."""
+    """The current leader, and this node's candidacy."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._base = Term(0)
         self._holder: Holder | None = None
         self.created = 0
-        """Revision that created the newest leader's key."""
+        """The revision that created the newest leader key."""
 
         self.is_leading = False
         self.is_reluctant = False
         self.confirmed_at = Usec(0)
-        """No leader before the present one was confirmed after this time."""
+        """No earlier leader was confirmed after this time."""
         self.taken_at = Usec(0)
         """When this node saw the current leader's term begin."""
 
-        self._heard_at = Usec(0)  # when a leader's key was last seen to be written,
-        self._modified = 0  # and at which revision that was
-        self._written_at = Usec(0)  # when this node began to write its own for the last time
-        self._me: Holder | None = None  # the candidacy that counts
+        self._heard_at = Usec(0)  # when this node last saw a write of the leader key
+        self._modified = 0  # the revision of that write
+        self._written_at = Usec(0)  # when this node last began to write its own leader key
+        self._me: Holder | None = None  # this node's current candidacy
         self._lease = 0
         self._act_at: Usec | None = None
 
     @property
     def leader(self) -> NodeName | None:
-        """Who leads; nobody when it is this node by its key, and not by its own knowledge."""
+        """The leader. None if there is no key, or if it names this node but not its current candidacy."""
         if self._holder is None or (self._holder.node == self._state.name and not self.is_leading):
             return None
         return self._holder.node
 
     @property
     def is_vacant(self) -> bool:
-        """Whether there is no leader's key, as far as read here."""
+        """Whether there is no leader key, as far as this node has read."""
         return self._holder is None
 
     @property
     def term(self) -> Term:
-        """Of the newest leader."""
+        """The term of the newest leader."""
         return Term(self._base + self.created)
 
     @property
@@ -87,7 +89,7 @@ class Election:
         """When to campaign, to end an earlier term of this node, or to consider the leader lost."""
         return self._act_at
 
-    # What the one order says
+    # Changes read from etcd
 
     def begin(self, key: Pair | None, base: Term) -> None:
         """Adopt the result of a full read of etcd; any earlier event may have happened just now."""
@@ -98,7 +100,7 @@ class Election:
             self._vacate(None)
 
     def see(self, key: Pair, successor: Pair | None) -> None:
-        """Take what has become of the leader's key."""
+        """Handle a write or the deletion of the leader key."""
         if not key.version:
             return self._vacate(
                 NodeName(successor.value.decode(errors="replace")) if successor is not None else None
@@ -125,32 +127,32 @@ class Election:
         return None
 
     def _vacate(self, successor: NodeName | None) -> None:
-        """Let the named successor campaign at once; the others follow soon, or later if there is one."""
+        """Schedule a campaign: immediately on the named successor, and after a delay on other nodes."""
         state = self._state
         self._holder, self._me, self.is_leading = None, None, False
         wait = Usec(0) if successor in (None, state.name) else state.timing.election_min
         self._act_at = state.now if successor == state.name else self._later(wait)
 
     def _later(self, wait: Usec) -> Usec:
-        """Say when to act after a while: not all at once, and the reluctant last."""
+        """Return the time after ``wait`` plus a random delay. A reluctant node waits longer."""
         timing = self._state.timing
         wait = Usec(wait + self._state.entropy.below(timing.stream_loss_max))
         return Usec(self._state.now + wait + (timing.election_min if self.is_reluctant else 0))
 
-    # Coming and going
+    # Gaining and losing leadership
 
     def tick(self) -> None:
-        """Do what is due."""
+        """At the deadline, campaign, or delete this node's stale key or the key of a silent leader."""
         if self._act_at is None or self._act_at > self._state.now:
             return
-        # Should that come to nothing, or its outcome not be seen, it is done again.
+        # Repeat the attempt if it fails, or if its outcome is not seen.
         self._act_at = Usec(self._state.now + self._state.timing.election_min)
         if self._holder is None:
             self._state.ask(GRANT, grant(LEASE_SEC), self._campaign)
         elif self._holder.node == self._state.name:
             self._leave(self._try_again)
         else:
-            # If etcd has lost its own leader and not noticed it yet, it drops the request.
+            # Retry soon: etcd drops the request if it has lost its own leader and not noticed yet.
             self._act_at = Usec(self._state.now + RETRY_USEC)
             keys, me = self._state.keys, self._state.name.encode()
             is_silent = is_written_at(keys.leader, self._modified)
@@ -158,7 +160,7 @@ class Election:
             self._state.ask(TXN, request, lambda _: None)
 
     def _campaign(self, response: Response | RequestFailure) -> None:
-        """Create the key, unless there is one; who leads is told by the one order."""
+        """Create the leader key unless it exists. The winner is known only when the key is read back."""
         state = self._state
         if isinstance(response, RequestFailure) or not response.lease:
             return self._try_again(response)
@@ -175,7 +177,7 @@ class Election:
         return state.ask(TXN, request, self._try_again)
 
     def _try_again(self, response: Response | RequestFailure) -> None:
-        """Act again soon, unless somebody leads by now: to act would mean to put that one out."""
+        """Retry soon after a failure, unless there is a leader by now, which the retry would depose."""
         if isinstance(response, RequestFailure) and self.leader is None:
             self._act_at = Usec(self._state.now + RETRY_USEC)
 
@@ -185,12 +187,12 @@ class Election:
         self._state.ask(TXN, request, then)
 
     def resign(self) -> None:
-        """Lead no more; the key is deleted as soon as etcd can be reached, or goes with its lease."""
+        """Step down. The key is deleted as soon as etcd is reachable, or expires with its lease."""
         self.is_leading, self._me = False, None
         self._act_at = self._state.now
 
     def transfer(self, to: NodeName) -> None:
-        """Let another node lead."""
+        """Transfer leadership: delete the leader key, and name ``to`` as the successor."""
         state = self._state
         if not self.is_leading or to == state.name:
             reason = f"'{to}' is the leader" if self.is_leading else "this node is not the leader"
@@ -203,17 +205,17 @@ class Election:
 
         self._leave(answered, put(state.keys.successor, to.encode()))
 
-    # Staying
+    # Keeping leadership
 
     @property
     def mark(self) -> tuple[Json, ...]:
-        """What a leader has to write before it may go on confirming, if anything."""
+        """The writes that a leader must make before it may confirm more requests; empty if none is due."""
         state = self._state
         if not self.is_leading or self._me is None or state.now - self._written_at < MARK_USEC:
             return ()
         return put_again(state.keys.leader, encode_value(self._me)), put(state.keys.marks)
 
     def marked(self, began_at: Usec) -> None:
-        """Note that the key was written; keep its lease."""
+        """Record that the leader key was rewritten, and renew its etcd lease."""
         self._written_at = max(self._written_at, began_at)
         self._state.ask(KEEP_ALIVE, keep_alive(self._lease), lambda _: None)

@@ -1,17 +1,17 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is kept in etcd, under which names.
+"""The layout of the keys and values in etcd.
 
-    PREFIX/entries/SEEN-NODE-LIFE-NUMBER   entries that were written together
-    PREFIX/handover                        the successor, written when a leader's key is deleted
-    PREFIX/leader                          who leads, under an etcd lease
-    PREFIX/marks                           written with every write of ``leader``, and
-    PREFIX/newest                          with every batch of entries: their versions count them
-    PREFIX/snapshot                        which snapshot counts
-    PREFIX/snapshots/REVISION/PART         the pieces of a snapshot
+    PREFIX/entries/SEEN-NODE-LIFE-NUMBER   a batch of entries that were written together
+    PREFIX/handover                        the successor, written when the leader key is deleted
+    PREFIX/leader                          the leader, under an etcd lease
+    PREFIX/marks                           its version counts the writes of ``leader``
+    PREFIX/newest                          its version counts the batches
+    PREFIX/snapshot                        the anchor, which refers to the current snapshot
+    PREFIX/snapshots/REVISION/PART         the parts of a snapshot
 
-One watch covers the first five, which lie side by side. The order of the entries is that of their
-``mod_revision``; the names only have to differ. SEEN is the revision that the writer had read up to, so that
-old entries are deleted as one range.
+The first five are adjacent, so a single watch covers them. Batches are ordered by their ``mod_revision``,
+and their keys only have to be unique. SEEN is the revision up to which the writer had read, so that old
+batches can be deleted as a single range.
 """
 
 from dataclasses import dataclass
@@ -22,12 +22,12 @@ from synod.base.ids import Index, NodeName, Term
 from synod.log.etcd.timing import VALUE_BYTES_MAX
 from synod.log.protocol.entries import ReqId
 
-_WIDTH: Final = 16  # hexadecimal digits of a revision, so that names sort as numbers
+_WIDTH: Final = 16  # hexadecimal digits of a revision, so that keys sort numerically
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposal:
-    """One entry."""
+    """An entry of a batch."""
 
     req: ReqId
     payload: bytes
@@ -38,39 +38,39 @@ class Batch:
     """Entries that were written together, in this order."""
 
     term: Term
-    """The newest that the writer knew."""
+    """The newest term that the writer knew."""
 
     entries: tuple[Proposal, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Holder:
-    """Who leads."""
+    """The value of the leader key."""
 
     node: NodeName
     life: int
-    """Drawn for each candidacy: whoever finds another one beside its own name led once, and does not now."""
+    """A random number for each candidacy. A node that finds its name with another number does not lead."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Anchor:
-    """Where the log begins: after a snapshot."""
+    """The position of the current snapshot, after which the log begins."""
 
     revision: int
-    """All batches up to here are covered."""
+    """The snapshot covers all batches up to this revision."""
 
     batches: int
-    """How many that is, by the version of ``newest``."""
+    """The number of those batches, as counted by the version of ``newest``."""
 
     index: Index
-    """Of the last entry in them; the snapshot may cover a part of the next one, too."""
+    """The index of their last entry. The snapshot may also cover part of the next batch."""
 
     base: Term
-    """What the log had come to when it moved into this etcd; terms go on from there."""
+    """The log's term when it was migrated to this etcd. Later terms are counted from it."""
 
 
 _VALUES: Final = Codec({1: Batch, 2: Holder, 3: Anchor}, max_bytes=VALUE_BYTES_MAX)
-"""What the values hold. Tags are never used again, new fields go last with a default."""
+"""The codec of the values. Tags are never reused, and new fields go last, with a default."""
 
 _ValueT = TypeVar("_ValueT", Batch, Holder, Anchor)
 
@@ -81,7 +81,7 @@ def encode_value(value: Batch | Holder | Anchor) -> bytes:
 
 
 def decode_value(kind: type[_ValueT], data: bytes) -> _ValueT:
-    """Read a value of a certain kind; raise MalformedError for anything else."""
+    """Decode a value of the given type. Raise MalformedError for any other data."""
     value = _VALUES.decode(data)
     if not isinstance(value, kind):
         raise MalformedError(f"expected {kind.__name__}, found {type(value).__name__}")
@@ -89,10 +89,10 @@ def decode_value(kind: type[_ValueT], data: bytes) -> _ValueT:
 
 
 class Keys:
-    """The names of one log."""
+    """The keys of a log."""
 
     def __init__(self, prefix: str) -> None:
-        """Begin them with ``prefix``, which is this log's alone."""
+        """Build the keys below ``prefix``, which no other log may use."""
         self.entries: Final = f"{prefix}/entries/"
         self.successor: Final = f"{prefix}/handover"
         self.leader: Final = f"{prefix}/leader"
@@ -102,23 +102,23 @@ class Keys:
         self.snapshots: Final = f"{prefix}/snapshots/"
 
     def entry(self, seen: int, node: NodeName, life: int, number: int) -> str:
-        """Name a batch."""
+        """Return the key of a batch."""
         return f"{self.entries}{seen:0{_WIDTH}x}-{node}-{life:x}-{number:x}"
 
     def entries_before(self, seen: int) -> str:
-        """Return where the names end that were made by whoever had read less than ``seen``."""
+        """Return the end of the range of batches whose writers had read less than revision ``seen``."""
         return f"{self.entries}{seen:0{_WIDTH}x}"
 
     def parts(self, revision: int) -> str:
-        """Name the pieces of a snapshot, up to their numbers."""
+        """Return the key prefix of a snapshot's parts."""
         return f"{self.snapshots}{revision:0{_WIDTH}x}/"
 
 
 def end_of(prefix: str) -> str:
-    """Return the end of the range of all names that begin with an ASCII ``prefix``."""
+    """Return the end of the range of all keys that begin with an ASCII ``prefix``."""
     return prefix[:-1] + chr(ord(prefix[-1]) + 1)
 
 
 def after(name: str) -> str:
-    """Return the name that comes next after a name."""
+    """Return the key that immediately follows ``name``."""
     return name + "\0"

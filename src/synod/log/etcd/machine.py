@@ -1,26 +1,27 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The ordered log of one node when an etcd orders it: a state machine without I/O, as Raft's.
+"""A node's ordered log with etcd as the backend. Like Raft, it is a state machine without I/O.
 
-Laws
+Invariants:
 
-1. The order is that of etcd's revisions. A node delivers what it has read, and reads without a gap.
-2. An entry takes effect once, by the replicated table of requests, however often it was written.
-3. Nobody leads by its own opinion. What hangs on leading is asked of etcd each time, by a linearizable read.
-4. What etcd did not answer may have been done. It is reported so, or asked in a way that may be repeated.
+1. Entries are ordered by etcd's revisions. A node delivers only entries that it has read, and skips none.
+2. A request takes effect once, however often it was written, because of the deduplication table.
+3. A node never relies on its own belief that it leads. Each confirmation needs a linearizable read of etcd.
+4. A request without a response may have been executed. Its outcome is reported as unknown, or the request is
+   safe to repeat.
 
-What the engine relies on, and why it is true here
+The engine relies on these properties:
 
-- *Until when nobody takes over* (engine/fencing/lease.py). A node's lease counts from when it sent a request
-  that the leader answered after a poll of etcd. The poll was sent after the request had come, and found the
-  leader's key in place. etcd's operations are atomic and in one order that agrees with real time (etcd.io,
-  "etcd API guarantees": strict serializability). So any successor's key was created after every request that
-  the leader has answered for; RoleChanged.confirmed_at says how much later, see election.py.
-- *A leader knows what was committed before.* It becomes leader when it reads its own key in the log order,
-  after everything that was written before it.
-- *Terms grow.* A term is the revision that created the leader's key.
+- *No takeover during a lease* (engine/fencing/lease.py). A node's lease counts from the time at which it
+  sent a request that the leader answered after a poll of etcd. The leader sent that poll after the request
+  had arrived, and found its key in place. etcd's operations are strictly serializable (etcd.io, "etcd API
+  guarantees"). So any successor's key was created after every request that the leader has confirmed.
+  RoleChanged.confirmed_at bounds the time of those requests; see election.py.
+- *A leader knows all earlier commits.* A node becomes the leader when it reads its own key in log order,
+  after everything that was written before the key.
+- *Terms increase.* A term is the revision that created the leader key.
 
-No node votes. etcd's members do, wherever they run; a node that reaches a majority of them by any endpoint
-may write and lead.
+No Synod node votes; etcd's members do, wherever they run. A node may write and lead if any endpoint connects
+it to a majority of those members.
 """
 
 from synod.base.ids import Index, NodeName, Term
@@ -64,7 +65,7 @@ from synod.log.protocol.timing import Timing
 
 
 class EtcdLog:
-    """One node's log. Give it every event in order; carry out the effects in order."""
+    """A node's log in etcd. The host passes every event in order, and executes the effects in order."""
 
     voters: tuple[NodeName, ...] = ()
     learners: tuple[NodeName, ...] = ()
@@ -82,11 +83,11 @@ class EtcdLog:
         is_new: bool = False,
         durable: Durable | None = None,
     ) -> None:
-        """Begin as ``name``; all keys of the log begin with ``prefix``.
+        """Start the node ``name``. All keys of the log begin with ``prefix``.
 
-        There must be some, unless this node founds the log now (``is_new``): an etcd without them is another
-        one, or has lost its data. ``durable`` is what an earlier life of this node has read, empty if there
-        was none; without it nothing is kept.
+        The keys must exist unless this node is founding the log (``is_new``): an etcd without them is the
+        wrong etcd, or has lost its data. ``durable`` is the local copy from an earlier run, which is empty
+        on the first run. With None, the node keeps no local copy.
         """
         self._state = State(
             name=name, keys=Keys(prefix), entropy=entropy, timing=timing if timing is not None else Timing()
@@ -103,7 +104,7 @@ class EtcdLog:
 
     @property
     def timing(self) -> Timing:
-        """How long this node waits for what."""
+        """The timeouts of this node."""
         return self._state.timing
 
     @property
@@ -117,17 +118,17 @@ class EtcdLog:
 
     @property
     def role(self) -> Role:
-        """Role now: leader or follower."""
+        """The current role: leader or follower."""
         return Role.LEADER if self._election.is_leading else Role.FOLLOWER
 
     @property
     def term(self) -> Term:
-        """Of the newest leader."""
+        """The term of the newest leader."""
         return self._election.term
 
     @property
     def leader(self) -> NodeName | None:
-        """Who leads, as far as read here."""
+        """The leader, as far as this node has read."""
         return self._election.leader
 
     @property
@@ -137,26 +138,26 @@ class EtcdLog:
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to here was emitted."""
+        """The index up to which entries have been delivered to the host."""
         return self._cache.index
 
     @property
     def last_index(self) -> Index:
-        """The same: a node holds nothing that is not committed."""
+        """The same as ``commit_index``, because a node has no uncommitted entries."""
         return self._cache.index
 
     @property
     def quorate(self) -> bool:
-        """Whether etcd has answered within ``election_max``, which it does only with a majority."""
+        """Whether etcd has responded within ``election_max``, which it does only with a majority."""
         return self._looks.is_quorate and not self._state.damage
 
     def match_index(self, peer: NodeName) -> Index | None:
-        """Return the end of the log: etcd has it at hand for all, and nobody leads who has not read it."""
+        """Return the last index: any peer can read it from etcd, and must do so before it leads."""
         return self._cache.index
 
     @property
     def deadline(self) -> Usec | None:
-        """Earliest time at which step() wants a Tick, or None for never."""
+        """The earliest time at which step() needs a Tick, or None if it needs none."""
         if not self._is_started:
             return Usec(0)
         if self._state.damage:
@@ -167,7 +168,7 @@ class EtcdLog:
     # Events
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
-        """Digest one event at time ``now``, which never decreases."""
+        """Handle an event at time ``now``, which must never decrease, and return the effects."""
         state = self._state
         state.now = max(state.now, now)
         if not self._is_started:
@@ -207,10 +208,10 @@ class EtcdLog:
             case SnapshotPersisted() | PersistFailed():
                 self._cache.hear(event)
             case _:
-                pass  # what nodes say to each other when they keep the log themselves
+                pass  # the remaining events concern only Raft
 
     def _refuse(self, event: Event) -> None:
-        """Answer whoever waits for an answer."""
+        """Reject the event if it is a request that expects a result."""
         effects, reason = (
             self._state.effects,
             self._state.damage or "the log is kept in etcd, so the nodes do not vote",
@@ -227,14 +228,14 @@ class EtcdLog:
             case _:
                 pass
 
-    # Conclusions
+    # Work after each step
 
     @property
     def _outward(self) -> tuple[Role, Term, NodeName | None]:
         return self.role, self.term, self.leader
 
     def _settle(self) -> None:
-        """Tell what changed as seen from outside, and answer those whose time has come."""
+        """Report changes of role and quorum, and complete the requests that are ready."""
         state = self._state
         if state.damage:
             self._election.resign()

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Read index: polls etcd with short reads that it answers only with a majority of its members.
+"""Read index: polls etcd with short reads that succeed only with a majority of its members.
 
 Each poll is a linearizable read: it shows every write that was acknowledged before it was sent (etcd.io,
-"etcd API guarantees"). One poll at a time serves all waiters; without waiters there is one every POLL_USEC.
-The results tell whether there is a quorum, whether read barriers have passed, whether this node still leads,
-and whether the watch is stuck. While this node leads, some polls also rewrite its key (election.py).
+"etcd API guarantees"). A single poll at a time serves all waiters. Without waiters there is a poll every
+POLL_USEC. The results show whether there is a quorum, whether read barriers have passed, whether this node
+still leads, and whether the watch is stuck. While this node leads, some polls also rewrite its key
+(election.py).
 """
 
 from typing import Final
@@ -24,19 +25,19 @@ _NOTHING: Final = Pair(key="", value=b"", created=0, modified=0, version=0)
 
 
 class ReadIndex:
-    """What this node asks of etcd, and those on this node who wait for it."""
+    """The polls of etcd, and the read barriers that wait for them."""
 
     def __init__(self, state: State, reader: Reader, election: Election) -> None:
         self._state = state
         self._reader = reader
         self._election = election
         self.is_quorate = False
-        """Whether etcd answers."""
+        """Whether etcd responds to polls."""
 
         self._silent_since: Usec | None = None  # when the oldest unanswered poll was sent
         self._look_at = Usec(0)
         self._is_looking = False
-        self._until: dict[int, Usec] = {}  # token -> when its caller is given up, in the order of these
+        self._until: dict[int, Usec] = {}  # token -> deadline, earliest first
         self._waiting: list[int] = []
         self._known: dict[int, int] = {}  # token -> batches that have to be delivered first
         self._missing_since: Usec | None = None
@@ -51,16 +52,16 @@ class ReadIndex:
 
     @property
     def _cut_off_at(self) -> Usec | None:
-        """When silence means something: sooner to a leader, for the others may elect another one by then."""
+        """When etcd counts as unreachable. This is sooner on a leader, which others may replace by then."""
         if self._silent_since is None or not self.is_quorate:
             return None
         timing = self._state.timing
-        if self._election.is_leading:  # its election was an answer too
+        if self._election.is_leading:  # its election also was a response from etcd
             return Usec(max(self._silent_since, self._election.taken_at) + timing.election_min)
         return Usec(self._silent_since + timing.election_max)
 
     def tick(self) -> None:
-        """Do what is due."""
+        """Time out waiters, detect a lost quorum, and send a poll if it is due."""
         now, cut_off_at = self._state.now, self._cut_off_at
         for token in [token for token, until in self._until.items() if until <= now]:
             self._fail(token)
@@ -75,7 +76,7 @@ class ReadIndex:
     # Barriers
 
     def ask(self, token: int) -> None:
-        """Take a read of a caller on this node."""
+        """Handle a read request of a local caller."""
         # A node that was just elected has had a response, though not to a poll.
         is_quorate = self.is_quorate or self._election.is_leading
         if not is_quorate or len(self._until) >= PENDING_READS_MAX:
@@ -87,7 +88,7 @@ class ReadIndex:
             self._poll()
 
     def settle(self) -> None:
-        """Answer those for whom enough is delivered."""
+        """Complete the read barriers whose batches have been delivered."""
         for token in [token for token, batches in self._known.items() if batches <= self._reader.batches]:
             del self._known[token], self._until[token]
             self._state.effects.append(ReadReady(token=token, index=self._reader.index))
@@ -138,7 +139,7 @@ class ReadIndex:
                 self._fail(token)
             elif token in self._until:
                 self._known[token] = newest.version
-        # Leaders write now and then, so this shows a watch that is stuck even when nobody proposes anything.
+        # Leaders rewrite their key periodically, so this detects a stuck watch even without proposals.
         is_missing = (
             newest.version > self._reader.batches
             or marks.version > self._reader.marks

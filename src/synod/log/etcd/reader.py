@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The one order as this node reads it: all there is at one revision, then every change after it.
+"""Reads the log from etcd: a full read at one revision, then a watch for all later changes.
 
-etcd promises that a watch is ordered, reliable and atomic (etcd.io, "etcd API guarantees"). Releases of 3.4
-and 3.5 have broken that (etcd's issues 18089 and 19179), and a replica that misses one entry is wrong for
-good. So nothing hangs on it: all that matters counts up the version of a key beside it, and whoever finds a
-gap there reads everything anew.
+etcd guarantees that a watch is ordered, reliable and atomic (etcd.io, "etcd API guarantees"). Releases of
+3.4 and 3.5 have violated that (etcd's issues 18089 and 19179), and a replica that misses an entry diverges
+permanently. So the reader does not rely on the watch. Every write of a batch or of the leader key also
+increments the version of a counter key, and a gap in a counter triggers another full read.
 """
 
 from collections.abc import Callable
@@ -34,7 +34,7 @@ _LOSS: Final = (
 
 @dataclass(slots=True, kw_only=True)
 class _FullRead:
-    """All that etcd has at one revision, while it is being read."""
+    """A full read of the log at one revision, while it is in progress."""
 
     revision: int
     anchor: Anchor
@@ -46,7 +46,7 @@ class _FullRead:
 
 
 class Reader:
-    """Delivers entries in their order, each once."""
+    """Delivers each entry once, in order."""
 
     def __init__(self, state: State, election: Election, cache: DiskCache, *, may_be_empty: bool) -> None:
         self._may_be_empty = may_be_empty
@@ -54,23 +54,23 @@ class Reader:
         self._election = election
         self._cache = cache
         self.revision = 0
-        """Everything that was written up to here is delivered: no watch is trusted beyond the last batch."""
+        """All batches up to this revision are delivered. The watch is not trusted beyond its last batch."""
 
         self.batches = 0
-        """How many batches that is, since the log began."""
+        """The number of batches delivered, counted from the beginning of the log."""
 
         self.marks = 0
-        """How often leaders have written their keys."""
+        """The number of writes of the leader key."""
 
         self.index = Index(0)
         self.term = Term(0)
-        """Of the last entry delivered."""
+        """The term of the last delivered entry."""
 
         self.replay_buffer = ReplayBuffer()
         self._requests = EffectiveRequests()
-        self._installed = Index(0)  # what the last snapshot covers
+        self._installed = Index(0)  # the last index of the latest installed snapshot
         self.seen = 0
-        """Revision up to which the watch has told anything."""
+        """The revision of the latest watch event or full read."""
 
         self._is_following = False
         self._tried_at = Usec(0)
@@ -78,11 +78,11 @@ class Reader:
 
     @property
     def deadline(self) -> Usec | None:
-        """When to try again what etcd did not answer."""
+        """The time at which to retry a failed request."""
         return self._again[0] if self._again is not None else None
 
     def tick(self) -> None:
-        """Try again."""
+        """Retry the failed request if that is due."""
         if self._again is not None and self._again[0] <= self._state.now:
             again, self._again = self._again[1], None
             again()
@@ -90,15 +90,15 @@ class Reader:
     def _retry(self, what: Callable[[], None]) -> None:
         self._again = (max(self._state.now, Usec(self._tried_at + RETRY_USEC)), what)
 
-    # All there is
+    # Full read
 
     def begin(self) -> None:
-        """Tell the host what this node knew when it ended, then read what etcd has."""
+        """Deliver the local copy of the log, and then read etcd."""
         self._state.effects += self._cache.recall(self.replay_buffer)
         self.load()
 
     def load(self) -> None:
-        """Read everything that this node does not know, then follow."""
+        """Begin a full read, which delivers any missing entries and then starts the watch."""
         self._is_following, self._tried_at = False, self._state.now
         keys = self._state.keys
         request = txn(read(keys.anchor), read(keys.leader, after(keys.newest)))
@@ -136,7 +136,7 @@ class Reader:
     def _read_all(
         self, full_read: _FullRead, prefix: str, found: list[Pair], then: Callable[[], None]
     ) -> None:
-        """Read all pairs whose names begin with ``prefix``, as they were when the full read began."""
+        """Read all keys that begin with ``prefix``, at the revision of the full read."""
 
         def ask() -> None:
             first = after(found[-1].key) if found else prefix
@@ -145,7 +145,7 @@ class Reader:
 
         def take(response: Response | RequestFailure) -> None:
             if isinstance(response, RequestFailure):
-                return self._retry(self.load)  # perhaps etcd has forgotten that revision by now
+                return self._retry(self.load)  # etcd may have compacted that revision
             found.extend(response.pairs)
             return ask() if response.has_more and response.pairs else then()
 
@@ -157,7 +157,7 @@ class Reader:
 
     def _take(self, full_read: _FullRead) -> None:
         if not self.revision:
-            self.replay_buffer = ReplayBuffer()  # what was recalled has no places in etcd
+            self.replay_buffer = ReplayBuffer()  # entries from the local copy have no etcd revisions
         if full_read.anchor.index > self.index and not self._install(full_read):
             return
         anchor, by_age = full_read.anchor, sorted(full_read.entries, key=lambda pair: pair.modified)
@@ -194,7 +194,7 @@ class Reader:
             self._state.effects.append(effect)
         return True
 
-    # Every change
+    # Watch
 
     def _follow(self) -> None:
         self._is_following, self._tried_at = True, self._state.now
@@ -203,7 +203,7 @@ class Reader:
         self._state.ask(WATCH, request, self._see)
 
     def doubt(self) -> None:
-        """Read everything anew: something should have come and has not."""
+        """Begin a full read, because the watch has not delivered an expected change."""
         if self._is_following and self._again is None:
             self.load()
 
@@ -220,7 +220,7 @@ class Reader:
         return None
 
     def _see_step(self, revision: int, pairs: dict[str, Pair]) -> bool:
-        """Take all that was done at one revision; return whether to go on."""
+        """Handle all changes of one revision, and return whether to continue with the watch."""
         keys = self._state.keys
         written = [pair for name, pair in pairs.items() if name.startswith(keys.entries) and pair.version]
         marked = [pair for name, pair in pairs.items() if name == keys.leader and pair.version]
@@ -240,7 +240,7 @@ class Reader:
         return True
 
     def _deliver(self, pair: Pair) -> bool:
-        """Deliver one batch; return whether it was understood."""
+        """Deliver a batch. Return False if it cannot be decoded or contradicts the local copy."""
         try:
             batch = decode_value(Batch, pair.value)
         except MalformedError as error:
@@ -267,7 +267,7 @@ class Reader:
         return True
 
     def _tell(self, entry: Committed) -> bool:
-        """Tell the host of an entry that its disk did not have; return False if that contradicts it."""
+        """Deliver an entry unless the local copy had it. Return False if it contradicts that copy."""
         if self._cache.contradicts(entry):
             entries = self._state.keys.entries
             self._state.fail(f"entry {entry.index} under '{entries}' has changed in etcd: {_LOSS}")
@@ -279,7 +279,7 @@ class Reader:
 
 
 def _is_next(written: list[Pair], counter: Pair | None, count: int) -> bool:
-    """Whether nothing is missing between the last ``count`` writes of a kind and these."""
+    """Whether the counter key shows that no write is missing between write ``count`` and ``written``."""
     if counter is None:
         return not written
     return len(written) == 1 and counter.version == count + 1

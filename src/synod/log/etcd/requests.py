@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Requests to etcd's JSON gateway, as plain values.
+"""Builds requests to etcd's JSON gateway, as plain values.
 
-What they mean is in etcd's documentation of its API (etcd.io, "etcd API" and "gRPC gateway"): names and
-values are Base64, numbers of 64 bits are strings.
+etcd's documentation defines their meaning (etcd.io, "etcd API" and "gRPC gateway"). Keys and values are
+Base64, and 64-bit numbers are strings.
 """
 
 from base64 import b64encode
@@ -18,71 +18,71 @@ KEEP_ALIVE: Final = "lease/keepalive"
 
 
 def txn(*then: Json, when: tuple[Json, ...] = (), otherwise: tuple[Json, ...] = ()) -> Json:
-    """Do ``then`` if all of ``when`` hold, else ``otherwise``, as one step of the one order.
+    """Atomically execute ``then`` if all conditions in ``when`` hold, and ``otherwise`` if not.
 
-    With a read among its operations it is linearizable even if it writes nothing; etcd answers one that
-    has none from the memory of a single member.
+    A transaction that contains a read is linearizable even if it writes nothing. If it has neither reads nor
+    writes, etcd answers it from the memory of a single member.
     """
     return {"compare": list(when), "success": list(then), "failure": list(otherwise)}
 
 
 def nested(request: Json) -> Json:
-    """Make a transaction a part of another."""
+    """Wrap a transaction as an operation of another transaction."""
     return {"request_txn": request}
 
 
 def read(first: str, end: str = "", *, limit: int = 0, revision: int = 0) -> Json:
-    """Read one pair, or those from ``first`` to before ``end``, as they are or were at a revision."""
+    """Read a key, or the range [first, end), at ``revision``; 0 means the current revision."""
     return {"request_range": _span(first, end) | {"limit": str(limit), "revision": str(revision)}}
 
 
 def put(name: str, value: bytes = b"", *, lease: int = 0) -> Json:
-    """Write a pair, under a lease if one is named."""
+    """Write a key, attached to ``lease`` unless that is 0."""
     return {"request_put": {"key": _text(name.encode()), "value": _text(value), "lease": str(lease)}}
 
 
 def put_again(name: str, value: bytes) -> Json:
-    """Write a pair that there is, and leave its lease as it is."""
+    """Write an existing key, and keep its lease."""
     return {"request_put": {"key": _text(name.encode()), "value": _text(value), "ignore_lease": True}}
 
 
 def delete(first: str, end: str = "") -> Json:
-    """Delete one pair, or those from ``first`` to before ``end``."""
+    """Delete a key, or the range [first, end)."""
     return {"request_delete_range": _span(first, end)}
 
 
 def is_created_at(name: str, revision: int) -> Json:
-    """Whether a pair was created at a revision and has been there since; 0: whether there is none."""
+    """Return the condition that a key exists and was created at ``revision``; with 0, that it is absent."""
     return _compare(name, "", "CREATE", "EQUAL", "create_revision", revision)
 
 
 def is_written_at(name: str, revision: int) -> Json:
-    """Whether a pair is there and was last written at a revision."""
+    """Return the condition that a key exists and was last written at ``revision``."""
     return _compare(name, "", "MOD", "EQUAL", "mod_revision", revision)
 
 
 def is_older(first: str, end: str, revision: int) -> Json:
-    """Whether no pair of a range was written after a revision."""
+    """Return the condition that no key in [first, end) was written after ``revision``."""
     return _compare(first, end, "MOD", "LESS", "mod_revision", revision + 1)
 
 
 def watch(first: str, end: str, revision: int) -> Json:
-    """Ask for everything that happens to a range of names, from a revision on."""
+    """Watch the range [first, end), starting at ``revision``."""
     return {"create_request": _span(first, end) | {"start_revision": str(revision)}}
 
 
 def compaction(revision: int) -> Json:
-    """Let etcd forget what was before a revision."""
+    """Discard etcd's history before ``revision``."""
     return {"revision": str(revision)}
 
 
 def grant(seconds: int) -> Json:
-    """Ask for a lease."""
+    """Request an etcd lease with a TTL of ``seconds``."""
     return {"TTL": str(seconds)}
 
 
 def keep_alive(lease: int) -> Json:
-    """Renew a lease."""
+    """Renew an etcd lease."""
     return {"ID": str(lease)}
 
 

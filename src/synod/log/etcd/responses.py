@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Answers of etcd's JSON gateway: read once, field by field, and never trusted to be well formed.
+"""Parses and validates the responses of etcd's JSON gateway.
 
-The gateway leaves out what is zero, false or empty. A transaction answers with one part for each operation;
-what its reads found is put together here, since every name says what it is.
+The gateway omits fields that are zero, false or empty. A transaction's response has a part for each
+operation. The results of all its reads are merged, because each key identifies its value.
 """
 
 from base64 import b64decode
@@ -19,18 +19,18 @@ _DELETE: Final = "DELETE"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pair:
-    """A name with its value, or that it was deleted."""
+    """A key with its value, or the deletion of a key."""
 
     key: str
     value: bytes
     created: int
-    """Revision at which it began to be there."""
+    """The revision that created the key."""
 
     modified: int
-    """Revision at which it was last written, or deleted."""
+    """The revision that last wrote or deleted the key."""
 
     version: int
-    """How often it was written since it was created; 0: it was deleted."""
+    """The number of writes since the key was created, or 0 if it was deleted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,18 +38,18 @@ class Response:
     """A response of etcd; fields that the request did not ask for have their defaults."""
 
     revision: int = 0
-    """etcd's own when it answered."""
+    """etcd's revision at the time of the response."""
 
     succeeded: bool = False
-    """Whether what a transaction depended on did hold."""
+    """Whether the conditions of a transaction held."""
 
     pairs: tuple[Pair, ...] = ()
-    """What was read, or has happened, in order."""
+    """The keys that were read, or the events of a watch, in order."""
 
     has_more: bool = False
     lease: int = 0
     is_cancelled: bool = False
-    """A watch is over: etcd has forgotten what it asks for."""
+    """Whether etcd has cancelled the watch, because it has compacted the requested revision."""
 
 
 def parse_response(body: Mapping[str, object]) -> Response:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the parts of one log share: whose it is, what time it is, and what etcd has not answered yet."""
+"""The state that all parts of the etcd backend share, including the pending requests to etcd."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ class RequestFailure:
 
     reason: str
     is_definite: bool
-    """It was not done and will not be; else it may have been."""
+    """Whether the request was not executed and never will be. If False, the outcome is unknown."""
 
 
 Then = Callable[[Response | RequestFailure], None]
@@ -41,14 +41,14 @@ class State:
         self.now = Usec(0)
         self.effects: list[Effect] = []
         self.damage = ""
-        """Why this log cannot be read any more; final."""
+        """The reason why the log can no longer be read, or "". The failure is permanent."""
 
         self._asked = 0
         self._open: dict[int, Then] = {}
         self._watch = 0
 
     def ask(self, path: str, body: Json, then: Then, timeout_usec: Usec = TIMEOUT_USEC) -> None:
-        """Ask etcd; ``then`` gets the answer, or each of them when it is a watch."""
+        """Send a request to etcd. ``then`` gets the response, or each response of a watch."""
         self._asked += 1
         if path == WATCH:
             self._open.pop(self._watch, None)
@@ -57,7 +57,7 @@ class State:
         self.effects.append(Ask(call=self._asked, path=path, body=body, timeout_usec=timeout_usec))
 
     def answered(self, event: Answered) -> None:
-        """Pass an answer on to whoever asked; one that makes no sense leaves the outcome unknown."""
+        """Pass a response to its callback. A malformed response counts as an unknown outcome."""
         then = self._open.get(event.call)
         if then is None:
             return
@@ -66,7 +66,7 @@ class State:
         then(_read(event))
 
     def fail(self, reason: str) -> None:
-        """Read and say nothing any more: what is in etcd is not what was written there."""
+        """Stop the log permanently, because the data in etcd is not the data that was written."""
         if not self.damage:
             self.damage = reason
             self._open.clear()

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Proposals on their way into etcd: one transaction at a time, with all that waited for it.
+"""Writes proposals to etcd, one transaction at a time, each with a batch of the waiting proposals.
 
-So the proposals of one node keep their order, and many cost as much as one. A transaction is sent once; when
-its outcome is unknown, so is that of its proposals, and whoever repeats one names it by the same ``req``.
+This keeps a node's proposals in order, and makes many proposals as cheap as one. The writer does not retry a
+transaction. If its outcome is unknown, so is the outcome of its proposals, and a caller retries with the
+same ``req``.
 """
 
 from collections import deque
@@ -28,7 +29,7 @@ _LIFE_LIMIT: Final = 1 << 62
 
 
 class Writer:
-    """The proposals of this node whose outcome is open."""
+    """The pending proposals of this node."""
 
     def __init__(self, state: State, reader: Reader, election: Election) -> None:
         self._state = state
@@ -41,9 +42,9 @@ class Writer:
         self._is_writing = False
 
     def propose(self, event: Propose, *, quorate: bool) -> None:
-        """Take a proposal of a caller on this node."""
+        """Handle a proposal of a local caller."""
         if event.req in self._open:
-            return  # one outcome answers both
+            return  # the result of the pending attempt also serves this retry
         reason = self._refusal(event, quorate=quorate)
         if reason:
             self._reject(event.req, reason, is_definite=True)
@@ -87,16 +88,16 @@ class Writer:
         state.ask(TXN, request, answered)
 
     def _give_up(self, reqs: list[ReqId], refusal: RequestFailure) -> None:
-        """Reject what was sent, and what waited behind it: their owners repeat them, in this order."""
+        """Reject the sent proposals and those queued behind them, so that callers retry them in order."""
         behind = [event.req for event in self._waiting]
         self._waiting.clear()
         for req in (*reqs, *behind):
-            if req in self._open:  # else an earlier attempt has come to its end
+            if req in self._open:  # otherwise an earlier attempt has already completed
                 del self._open[req]
                 self._reject(req, refusal.reason, is_definite=refusal.is_definite or req in behind)
 
     def settle(self) -> None:
-        """Note the outcomes among the effects of this step."""
+        """Complete the proposals that this step's effects decide."""
         for effect in tuple(self._state.effects):
             match effect:
                 case Committed(req=req):

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which requests have taken effect: the replicated table that makes a retry harmless.
+"""The replicated table of requests that have taken effect, which makes retries safe.
 
-Every replica feeds it the same entries in the same order, so all agree on which entry of a request is
-effective (dissertation, section 6.3). It remembers a window of sequence numbers per (client, boot) and not
-only the last one, because a proposal that was lost with its leader may be retried after later ones have
-committed. It is a part of every snapshot.
+Every replica applies the same entries in the same order, so all replicas agree on which entry of a request
+takes effect (dissertation, section 6.3). The table keeps a window of sequence numbers for each (client,
+boot). The last number alone is not enough: a proposal that was lost with its leader may be retried after
+later proposals have been committed. Every snapshot includes the table.
 """
 
 from collections.abc import Iterable
@@ -16,30 +16,32 @@ from synod.log.protocol.snapshot import Heard
 from synod.log.protocol.timing import CLIENTS_MAX, PENDING_PROPOSALS_MAX
 
 WINDOW: Final = PENDING_PROPOSALS_MAX
-"""Sequence numbers below a client's highest one that are told apart; a node has no more proposals open."""
+"""The number of sequence numbers tracked per client. A node never has more pending proposals."""
 
 _MASK: Final = (1 << WINDOW) - 1
 _WINDOW_BYTES: Final = WINDOW // 8
 
 
 class EffectiveRequests:
-    """Sequence numbers that took effect, for the CLIENTS_MAX clients heard last."""
+    """The sequence numbers that have taken effect, for the CLIENTS_MAX most recent clients."""
 
     def __init__(self, heard: Iterable[Heard] = ()) -> None:
-        """Begin where a snapshot ends, or with nobody."""
-        # (client, boot) -> (highest seq, bit i set: seq - i took effect); least recently heard first
+        """Start from the table of a snapshot, or with an empty table."""
+        # (client, boot) -> (highest seq, bitmap in which bit i means that highest seq - i took effect). The
+        # least recently used client comes first.
         self._seen: dict[tuple[NodeName, str], tuple[int, int]] = {
             (one.client, one.boot): (one.last, int.from_bytes(one.window, "big")) for one in heard}
 
     def heard(self) -> tuple[Heard, ...]:
-        """Return all of it, for a snapshot."""
+        """Return the whole table, for a snapshot."""
         return tuple(Heard(client=client, boot=boot, last=last, window=bits.to_bytes(_WINDOW_BYTES, "big"))
                      for (client, boot), (last, bits) in self._seen.items())
 
     def take(self, req: ReqId) -> bool:
-        """Note the request; return whether it is the first time.
+        """Record the request, and return whether it is new.
 
-        A request older than the window counts as a repetition: its client cannot still be waiting for it.
+        A request older than the window counts as a duplicate, because its client cannot still be waiting for
+        it.
         """
         key = (req.client, req.boot)
         last, bits = self._seen.pop(key, (0, 0))

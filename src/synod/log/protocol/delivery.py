@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Committed entries to the effects that the rest of the node sees, the same on every replica.
+"""Converts committed entries to effects for the host, identically on every replica.
 
-A new term's first entry repeats the members and thus usually tells nothing; then nothing is emitted.
+The first entry of a term repeats the configuration. It usually changes nothing, and then has no effect.
 """
 
 from synod.log.protocol.dedup import EffectiveRequests
@@ -12,15 +12,15 @@ from synod.log.protocol.snapshot import Snapshot
 
 
 class Delivery:
-    """State after the last committed entry: the members then, and which requests were effective."""
+    """The configuration and the deduplication table as of the last committed entry."""
 
     def __init__(self, snapshot: Snapshot | None = None) -> None:
-        """Begin where a snapshot ends, or before the first entry."""
+        """Start after the snapshot, or before the first entry if there is no snapshot."""
         self._view = snapshot.configuration if snapshot is not None else Configuration()
         self._requests = EffectiveRequests(snapshot.requests if snapshot is not None else ())
 
     def deliver(self, entry: Entry) -> Committed | ViewChange | None:
-        """Return what the next committed entry means."""
+        """Return the effect of the next committed entry, or None if it has none."""
         if entry.req is not None:
             return Committed(index=entry.index, term=entry.term, req=entry.req, payload=entry.payload,
                              duplicate=not self._requests.take(entry.req))

@@ -1,11 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Everything a log can ask of its host, or tell it. Effects are carried out in the order returned.
+"""The requests and notifications from a log to its host, which executes them in order.
 
-The host's duties: write every Persist completely and in order, answer with Persisted once it is durable
-(one answer may cover several), or with PersistFailed, once; deliver Sends at most once and, per stream, in
-order. The core itself withholds what must not leave before a write is durable, so no effect has to wait for
-another. Only the snapshot of a Persist may take its time, since it may be large: later writes overtake it,
-and SnapshotPersisted is its own answer.
+The host must:
+
+- Write every Persist completely and in order. It reports Persisted when the write is durable (a single
+  report may cover several writes), or reports PersistFailed once.
+- Deliver each Send at most once, and in order within a stream.
+
+The backend itself withholds messages that depend on a write until that write is durable, so no effect has to
+wait for another. The snapshot of a Persist may be large, so later writes may overtake it. The host reports
+it separately, with SnapshotPersisted.
 """
 
 from collections.abc import Mapping
@@ -21,10 +25,10 @@ from synod.log.protocol.snapshot import Snapshot
 
 
 class Role(Enum):
-    """What a node is in its term."""
+    """A node's role in its current term."""
 
     LEARNER = "learner"
-    """Not a voter, as far as it knows: never campaigns, never counts."""
+    """The node is not a voter, as far as it knows. It never campaigns or counts towards a quorum."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -34,22 +38,24 @@ class Role(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Persist:
-    """Make durable, as one unit: first the hard state, then the truncation, then the entries."""
+    """Write atomically and durably: first the hard state, then the truncation, then the entries."""
 
     seq: int
-    """From 1, growing by one."""
+    """The number of the write. It starts at 1 and increases by 1."""
 
     hard_state: HardState | None
-    """None: unchanged."""
+    """None if the hard state is unchanged."""
 
     truncate_from: Index | None
-    """Remove the entries at this index and later; None: remove nothing."""
+    """Remove the entries at this index and later. None removes nothing."""
 
     entries: tuple[Entry, ...]
 
     snapshot: Snapshot | None = None
-    """Make it durable in the place of the last one, and only then let go of the entries up to its own. Those
-    after it stay if the disk holds its last entry; else all go (dissertation, Figure 5.3).
+    """A snapshot that replaces the previous snapshot.
+
+    The entries that it covers may be discarded only when it is durable. Later entries are kept if the log on
+    disk contains the snapshot's last entry, and are discarded otherwise (dissertation, Figure 5.3).
     """
 
 
@@ -60,32 +66,33 @@ class Send:
     peer: NodeName
     message: Message
     can_wait: bool = False
-    """Whether the next AppendEntries to the peer says it as well, so that it may take the place of this."""
+    """Whether the message may be dropped in favor of the next AppendEntries to the same peer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ask:
-    """Ask the service that orders the log, perhaps more than once; Answered follows, whatever happens.
+    """Send a request to the external service that orders the log, possibly more than once.
 
-    A question that opens a stream has many answers; the next one of the same path ends the stream.
+    The host always reports Answered. A request that opens a stream has many responses, and the next request
+    with the same path ends that stream.
     """
 
     call: int
-    """From 1, growing by one."""
+    """The number of the request. It starts at 1 and increases by 1."""
 
     path: str
-    """What is asked for, such as ``kv/txn``."""
+    """The API path, such as ``kv/txn``."""
 
     body: Mapping[str, object] = field(repr=False)
-    """Plain values, as JSON has them."""
+    """The request, as values that JSON can encode."""
 
     timeout_usec: Usec
-    """How long an answer is of use; of no meaning to a stream."""
+    """How long to wait for the response. Ignored for a stream."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Committed:
-    """The next payload of the one order."""
+    """The next committed payload, in log order."""
 
     index: Index
     term: Term
@@ -97,9 +104,9 @@ class Committed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Install:
-    """Replace all state by this one, then go on after ``index``: the entries up to there are not to be had.
+    """Replace the host's state with a snapshot, because the entries up to ``index`` are unavailable.
 
-    Also the first word after a start, if there is a snapshot.
+    Delivery continues after ``index``. If a node starts with a snapshot, this is the first effect.
     """
 
     index: Index
@@ -109,43 +116,46 @@ class Install:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewChange:
-    """The members changed at this place of the order."""
+    """The configuration changed at this index of the log."""
 
     index: Index
     term: Term
     voters: tuple[NodeName, ...]
     learners: tuple[NodeName, ...]
     added: tuple[NodeName, ...]
-    """Members that were not members in the view before."""
+    """Members that were not in the previous configuration."""
 
     removed: tuple[NodeName, ...]
-    """Members of the view before that are none any more."""
+    """Members of the previous configuration that were removed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleChanged:
-    """Role, term or known leader changed."""
+    """The role, the term or the known leader changed."""
 
     role: Role
     term: Term
     leader: NodeName | None
     confirmed_at: Usec
-    """On a new leader: no majority has confirmed any earlier leader after this time."""
+    """Valid on a new leader: no majority has confirmed any earlier leader after this time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QuorumLost:
-    """This node is cut off from any majority, see Raft.quorate."""
+    """This node has lost contact with a majority; see Raft.quorate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QuorumRegained:
-    """This node is, or hears, a leader that a majority answers."""
+    """This node is a leader that a majority responds to, or receives messages from such a leader."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadReady:
-    """What was acknowledged anywhere before the request is applied here by the effects up to this one."""
+    """A read barrier has passed.
+
+    The preceding effects include every entry that was acknowledged on any node before the request.
+    """
 
     token: int
     index: Index
@@ -153,27 +163,27 @@ class ReadReady:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadFailed:
-    """No barrier could be had; ask again."""
+    """A read barrier failed. The caller may request it again."""
 
     token: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProposalRejected:
-    """No more is known about a proposal."""
+    """A proposal was refused, or its outcome is unknown."""
 
     req: ReqId
     reason: str
     definite: bool
-    """True: this attempt is not in the log and never will be.
+    """Whether this attempt is not in the log and never will be.
 
-    False: Committed may still follow; retrying with the same ``req`` is safe.
+    If False, Committed may still follow, and a retry with the same ``req`` is safe.
     """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChangeRejected:
-    """Definite: the membership was not changed."""
+    """A membership change was refused. The outcome is definite."""
 
     operation: Operation
     node: NodeName
@@ -182,7 +192,7 @@ class ChangeRejected:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransferRejected:
-    """Leadership stays here."""
+    """A leadership transfer was refused or timed out."""
 
     to: NodeName
     reason: str
@@ -190,10 +200,10 @@ class TransferRejected:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StorageFailed:
-    """A write failed: this node neither votes, leads nor acknowledges anything until it is started anew."""
+    """A write failed. This node does not vote, lead or acknowledge entries until it is restarted."""
 
     reason: str = ""
-    """What is wrong, and what to do."""
+    """A message for the administrator: what is wrong, and what to do."""
 
 
 Effect = (Persist | Send | Ask | Committed | Install | ViewChange | RoleChanged | QuorumLost

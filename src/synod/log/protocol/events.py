@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Everything that can happen to a log."""
+"""The events that a host passes to a log."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from synod.log.protocol.messages import Message
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
-    """The deadline has passed, or nothing happened; always allowed."""
+    """The deadline has passed. The host may also send a Tick at any other time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,72 +26,78 @@ class Receive:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerLost:
-    """The stream of ``peer`` was reset: messages in flight either way may be gone."""
+    """The stream to ``peer`` was reset. Messages in flight in either direction may be lost."""
 
     peer: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerDoubted:
-    """Not even the kernel of ``peer`` answers; proves nothing, and is taken back by any word of it."""
+    """The kernel of ``peer`` has stopped acknowledging data.
+
+    This is only a hint. The next message from the peer cancels it.
+    """
 
     peer: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerOff:
-    """``peer`` was proved to be off after the last word from it; if it is the partner, go on alone."""
+    """There is proof that ``peer`` was off after its last message.
+
+    If the peer is the other of two voters, this node continues alone (see two_node.py).
+    """
 
     peer: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Persisted:
-    """Every Persist up to and with ``seq`` is durable, but for its snapshot."""
+    """Every Persist up to and including ``seq`` is durable, except for its snapshot."""
 
     seq: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotPersisted:
-    """The snapshot up to ``index`` is durable, and the log on the disk begins after it."""
+    """The snapshot up to ``index`` is durable, and the log on disk begins after it."""
 
     index: Index
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PersistFailed:
-    """The Persist ``seq`` failed; whether its bytes are on the disk is unknown. Final."""
+    """The Persist ``seq`` failed, and may or may not be on disk. The failure is permanent."""
 
     seq: int
     reason: str = ""
-    """For people."""
+    """A message for the administrator."""
 
 
 class Outcome(Enum):
-    """What is known of a question to the service that orders the log."""
+    """The outcome of a request to the external service that orders the log."""
 
     DONE = "done"
     REFUSED = "refused"
-    """Definite: it was not done and will not be."""
+    """The request was not executed and never will be."""
 
     UNKNOWN = "unknown"
-    """It may have been done, or may be done later. Also the end of a stream of answers."""
+    """The request may have been executed, or may be later. Also marks the end of a response stream."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answered:
-    """The service answered an Ask, or did not."""
+    """An Ask got a response, or failed."""
 
     call: int
     status: Outcome
     body: Mapping[str, object] = field(repr=False)
-    """As it came: nothing in it has been checked. Without an answer ``message`` says why."""
+    """The response, not yet validated. If there was no response, ``message`` has the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Propose:
-    """Put a payload into the log; answered by Committed with the same ``req`` or by ProposalRejected."""
+    """Append a payload to the log. Results in Committed with the same ``req``, or ProposalRejected."""
 
     req: ReqId
     payload: bytes
@@ -99,18 +105,18 @@ class Propose:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compact:
-    """Forget what is no longer needed; while an earlier snapshot is being written this does nothing."""
+    """Take a snapshot and discard the entries that it covers. Ignored while a snapshot is being written."""
 
     index: Index
-    """Of an entry that was committed here."""
+    """The index of an entry that is committed on this node."""
 
     state: bytes = field(repr=False)
-    """The host's state after it applied that entry, within SNAPSHOT_BYTES_MAX."""
+    """The host's state after applying that entry. The snapshot must fit in SNAPSHOT_BYTES_MAX."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChangeMembership:
-    """Change the members by one, on the leader; answered by ViewChange or ChangeRejected."""
+    """Make a single-server membership change, on the leader. Results in ViewChange or ChangeRejected."""
 
     operation: Operation
     node: NodeName
@@ -118,22 +124,22 @@ class ChangeMembership:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransferLeadership:
-    """Hand leadership to a voter, on the leader; answered by RoleChanged or TransferRejected."""
+    """Transfer leadership to a voter, on the leader. Results in RoleChanged or TransferRejected."""
 
     to: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadIndexRequest:
-    """Ask for a read barrier; answered by ReadReady or ReadFailed."""
+    """Request a read barrier. Results in ReadReady or ReadFailed."""
 
     token: int
-    """Chosen by the caller; unique among the requests that are open."""
+    """Chosen by the caller, and unique among the pending requests."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Several:
-    """What has come at once, in order, without a Tick: written together, and told to each peer together."""
+    """Events that arrived together, in order and without a Tick. Their writes and messages are batched."""
 
     events: tuple["Event", ...]
 

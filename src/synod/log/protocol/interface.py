@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node asks of whoever orders its log; it does not know which engine that is (architecture, 2).
+"""The interface through which a node uses its log, whichever backend orders the entries.
 
-An engine is a state machine without I/O: it takes the events and returns the effects of this package. Raft
-is one; another may leave the order, and the members of the log, to a service.
+A backend is a state machine without I/O that takes the events and returns the effects of this package. Raft
+is one backend. The etcd backend leaves the order and the voting to an external service.
 """
 
 from typing import Protocol
@@ -15,14 +15,14 @@ from synod.log.protocol.timing import Timing
 
 
 class LogCore(Protocol):
-    """One node's view of the one order."""
+    """A node's view of the log."""
 
     is_reluctant: bool
-    """Whether this node lets the others lead: it does so only when nobody else can."""
+    """Whether this node lets other nodes campaign first, so that it leads only if no other node can."""
 
     @property
     def timing(self) -> Timing:
-        """How long this node waits for what."""
+        """The timeouts of this node."""
 
     @property
     def is_founded(self) -> bool:
@@ -30,31 +30,31 @@ class LogCore(Protocol):
 
     @property
     def role(self) -> Role:
-        """Role now."""
+        """The current role."""
 
     @property
     def term(self) -> Term:
-        """Grows with every change of leader; never decreases."""
+        """The current term. It increases with every change of leader, and never decreases."""
 
     @property
     def leader(self) -> NodeName | None:
-        """Leader of the present term, as far as known."""
+        """The leader of the current term, or None if it is unknown."""
 
     @property
     def vacancy(self) -> Usec:
-        """How long a lost leader may remain the leader, where an external service tracks leadership."""
+        """How long a lost leader may remain the leader, if an external service tracks leadership."""
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to here was emitted."""
+        """The index up to which entries have been delivered to the host."""
 
     @property
     def last_index(self) -> Index:
-        """Newest entry that this node holds, committed or not."""
+        """The index of this node's newest entry, committed or not."""
 
     @property
     def voters(self) -> tuple[NodeName, ...]:
-        """Nodes whose majority decides; nobody where others decide."""
+        """The voters. Empty if an external service keeps the log."""
 
     @property
     def learners(self) -> tuple[NodeName, ...]:
@@ -62,22 +62,22 @@ class LogCore(Protocol):
 
     @property
     def electors(self) -> tuple[NodeName, ...]:
-        """Whose word counts at this moment: see Raft."""
+        """The nodes whose votes currently count; see Raft.electors."""
 
     @property
     def partner(self) -> NodeName | None:
-        """The other one of two voters, without which this node may go on once it is proved to be off."""
+        """The other of two voters, if proof that it is off would let this node continue alone."""
 
     @property
     def quorate(self) -> bool:
-        """Whether a majority answered a leader lately, as far as known here."""
+        """Whether a majority has recently responded to a leader, as far as this node knows."""
 
     @property
     def deadline(self) -> Usec | None:
-        """Earliest time at which step() wants a Tick, or None for never."""
+        """The earliest time at which step() needs a Tick, or None if it needs none."""
 
     def match_index(self, peer: NodeName) -> Index | None:
-        """Return how far a peer is known to have the log at hand; None if this node does not know."""
+        """Return the index up to which a peer is known to have the log, or None if that is unknown."""
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
-        """Digest one event at time ``now``, which never decreases."""
+        """Handle an event at time ``now``, which must never decrease, and return the effects."""

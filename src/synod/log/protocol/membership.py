@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who votes, who only listens, and which single-server changes are allowed.
+"""Configurations of voters and learners, and the single-server changes between them.
 
-Ongaro's dissertation, chapter 4: one server at a time, because two majorities of configurations that differ
-in one voter always overlap. A configuration takes effect when its entry is appended, hence truncation takes
-it back. Every configuration entry carries the whole result, never a difference: a node with only part of the
-log can not compute a configuration that never existed.
+A change affects a single server, because the majorities of two configurations that differ in one voter
+always overlap (dissertation, chapter 4). A configuration takes effect when its entry is appended, so a
+truncation reverts it. Every configuration entry carries the complete configuration and not a difference. A
+node with only part of the log therefore cannot compute a configuration that never existed.
 """
 
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ from synod.log.protocol.timing import VOTERS_MAX
 
 
 class Operation(Enum):
-    """A change by one server."""
+    """A single-server membership change."""
 
     ADD_LEARNER = "add-learner"
     PROMOTE = "promote"
@@ -26,13 +26,13 @@ class Operation(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Configuration:
-    """The members of the log; build it with of(), which sorts the names."""
+    """The members of the log. Build it with of(), which sorts the names."""
 
     voters: tuple[NodeName, ...] = ()
-    """Sorted; they elect and their copies count."""
+    """The members that vote and count towards a commit, sorted."""
 
     learners: tuple[NodeName, ...] = ()
-    """Sorted, no voter among them; they receive entries and count for nothing."""
+    """The members that only receive entries, sorted."""
 
     @classmethod
     def of(cls, *, voters: Iterable[NodeName] = (), learners: Iterable[NodeName] = ()) -> "Configuration":
@@ -46,7 +46,7 @@ class Configuration:
 
     @property
     def is_valid(self) -> bool:
-        """Whether it is sorted, without a name twice, and within VOTERS_MAX."""
+        """Whether the names are sorted and unique, and there are at most VOTERS_MAX voters."""
         names = self.members
         is_sorted = self == Configuration.of(voters=self.voters, learners=self.learners)
         return is_sorted and len(set(names)) == len(names) and len(self.voters) <= VOTERS_MAX
@@ -83,7 +83,7 @@ class Configuration:
 
 
 class Views:
-    """The different configurations in the log, each with the index of its entry; the newest is in effect."""
+    """The distinct configurations in the log, with the index of each. The newest is in effect."""
 
     def __init__(self, base: Configuration, base_index: Index) -> None:
         self._views: list[tuple[Index, Configuration]] = [(base_index, base)]
@@ -95,15 +95,15 @@ class Views:
 
     @property
     def changed_at(self) -> Index:
-        """Index of the newest entry that altered the members, rather than repeated them."""
+        """The index of the newest entry that changed the configuration and did not just repeat it."""
         return self._views[-1][0]
 
     def at(self, index: Index) -> Configuration:
-        """Return the configuration that the log up to ``index`` ends with."""
+        """Return the configuration as of ``index``."""
         return next((view for begin, view in reversed(self._views) if begin <= index), self._views[0][1])
 
     def open_after(self, index: Index) -> tuple[Configuration, ...]:
-        """Return the configuration that the log up to ``index`` ends with, and all that came after it."""
+        """Return the configuration as of ``index``, followed by all later configurations."""
         if self.changed_at <= index:
             return (self.current,)
         open_views: list[Configuration] = []
@@ -114,16 +114,16 @@ class Views:
         return tuple(reversed(open_views))
 
     def append(self, index: Index, configuration: Configuration) -> None:
-        """Put a configuration into effect; one that repeats the last is none."""
+        """Put a configuration into effect, unless it equals the current configuration."""
         if configuration != self.current:
             self._views.append((index, configuration))
 
     def truncate(self, index: Index) -> None:
-        """Take back every configuration at ``index`` or later."""
+        """Revert every configuration at ``index`` or later."""
         while self._views[-1][0] >= index and len(self._views) > 1:
             self._views.pop()
 
     def forget(self, index: Index) -> None:
-        """Forget the configurations that were replaced at ``index`` or before."""
+        """Drop the configurations that were replaced at or before ``index``."""
         while len(self._views) > 1 and self._views[1][0] <= index:
             del self._views[0]

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the nodes' logs say to each other, and which of it makes sense at all.
+"""The Raft messages, and their validation.
 
-The receiver knows the sender from the authenticated stream; no message names it. The codec decides how
-these travel.
+No message names its sender, because the receiver knows the sender from the authenticated stream. codec.py
+defines the wire format.
 """
 
 from dataclasses import dataclass, field
@@ -15,10 +15,13 @@ from synod.log.protocol.timing import COUNT_MAX, PAYLOAD_BYTES_MAX, SNAPSHOT_BYT
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreVoteRequest:
-    """Would you vote for me in ``term``? Changes nothing on either side (dissertation, section 9.6)."""
+    """Asks whether the receiver would vote for the sender in ``term`` (dissertation, section 9.6).
+
+    It changes no state on either side.
+    """
 
     term: Term
-    """The term that the asker would begin: its own plus one."""
+    """The term that the sender would begin: its current term plus 1."""
 
     last_index: Index
     last_term: Term
@@ -26,55 +29,55 @@ class PreVoteRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreVoteReply:
-    """Answer to a PreVoteRequest."""
+    """The reply to a PreVoteRequest."""
 
     term: Term
-    """When granted the term asked about, else the answerer's own."""
+    """The requested term if the pre-vote is granted, otherwise the sender's current term."""
 
     granted: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VoteRequest:
-    """Vote for me in ``term`` (section 3.4)."""
+    """Requests a vote for the sender in ``term`` (section 3.4)."""
 
     term: Term
     last_index: Index
     last_term: Term
     transfer: bool = False
-    """The leader itself asked for this election, so a live leader is no reason to refuse (section 4.2.3)."""
+    """The leader requested this election, so a live leader is no reason to refuse (section 4.2.3)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VoteReply:
-    """Answer to a VoteRequest; leaves the node only once the vote is durable."""
+    """The reply to a VoteRequest. It is sent only when the vote is durable."""
 
     term: Term
     granted: bool
     quiet: Usec
-    """How long the voter has not confirmed any leader at the least, when it answered."""
+    """A lower bound on the time between the voter's last confirmation of any leader and this reply."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppendEntries:
-    """Entries, heartbeat and commit index in one (section 3.5)."""
+    """Carries entries and the commit index, and serves as the heartbeat (section 3.5)."""
 
     term: Term
     round: int
-    """Counts the leader's heartbeats within its term; the answer repeats it."""
+    """The number of the leader's latest heartbeat in this term. The reply repeats it."""
 
     prev_index: Index
     prev_term: Term
     commit: Index
     quorum_age: Usec
-    """How long ago the leader sent the youngest round that a majority has answered."""
+    """How long ago the leader sent the latest round that a majority has acknowledged."""
 
     entries: tuple[Entry, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppendAccepted:
-    """The receiver's log agrees with the leader's up to ``match``, and is durable up to there."""
+    """The sender's log matches the leader's log, and is durable, up to ``match``."""
 
     term: Term
     round: int
@@ -83,24 +86,24 @@ class AppendAccepted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppendRefused:
-    """The receiver does not hold the entry that precedes the batch."""
+    """The sender does not have the entry that precedes the batch."""
 
     term: Term
     round: int
     prev_index: Index
-    """As in the refused message."""
+    """The ``prev_index`` of the refused message."""
 
     hint_index: Index
-    """No entry above this one can agree."""
+    """No entry after this index can match the leader's log."""
 
     hint_term: Term
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstallSnapshot:
-    """A piece of a snapshot, for a peer that needs entries which are gone (dissertation, Figure 5.3).
+    """A chunk of a snapshot, for a peer that needs compacted entries (dissertation, Figure 5.3).
 
-    ``term`` and ``index`` name the snapshot: a leader sends one for an index in its term.
+    ``term`` and ``index`` identify the snapshot, because a leader has a single snapshot for each index.
     """
 
     term: Term
@@ -108,19 +111,19 @@ class InstallSnapshot:
     """The last entry that the snapshot includes."""
 
     last_term: Term
-    """Of that entry."""
+    """The term of that entry."""
 
     size: int
-    """Of the whole snapshot."""
+    """The size of the whole snapshot, in bytes."""
 
     offset: int
     data: bytes = field(repr=False)
-    """Empty: only asks how much has arrived."""
+    """The chunk. An empty chunk only queries how much has arrived."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotReceived:
-    """This much of the snapshot has arrived; AppendAccepted tells when it is installed."""
+    """The first ``offset`` bytes of the snapshot have arrived. AppendAccepted reports its installation."""
 
     term: Term
     index: Index
@@ -129,21 +132,21 @@ class SnapshotReceived:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StaleTerm:
-    """Answer to a leader of an older term."""
+    """The reply to a leader of an older term."""
 
     term: Term
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TimeoutNow:
-    """The leader of ``term`` asks a caught-up voter to campaign at once (section 3.10)."""
+    """The leader of ``term`` asks an up-to-date voter to campaign immediately (section 3.10)."""
 
     term: Term
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Forward:
-    """A proposal for the leader of ``term`` and for no other, so that it is taken at most once."""
+    """A proposal that only the leader of ``term`` may accept, so that it is appended at most once."""
 
     term: Term
     req: ReqId
@@ -152,10 +155,10 @@ class Forward:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForwardRefused:
-    """The leader did not take a forwarded proposal and never will."""
+    """The leader did not append a forwarded proposal, and never will."""
 
     term: Term
-    """As in the Forward."""
+    """The term of the Forward."""
 
     req: ReqId
     reason: str
@@ -163,18 +166,18 @@ class ForwardRefused:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadRequest:
-    """Ask the leader for a read barrier (section 6.4)."""
+    """Requests a read barrier from the leader (section 6.4)."""
 
     term: Term
     nonce: int
-    """Drawn by the asker at its start: an answer meant for its earlier life is recognised."""
+    """A random number that the sender chose at startup, to recognise replies to an earlier run."""
 
     token: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadReply:
-    """Reading is safe once the asker has applied ``index``; None: ask again."""
+    """The requester may read once it has applied ``index``. None means that the request failed."""
 
     nonce: int
     token: int
@@ -182,14 +185,14 @@ class ReadReply:
 
 
 Reply = AppendAccepted | AppendRefused | SnapshotReceived | VoteReply | PreVoteReply | StaleTerm
-"""Answers that name the answerer's term; a newer one deposes whoever asked."""
+"""Replies that carry the sender's term. A newer term makes the receiver step down."""
 
 Message = (PreVoteRequest | VoteRequest | AppendEntries | InstallSnapshot | Reply | TimeoutNow | Forward
            | ForwardRefused | ReadRequest | ReadReply)
 
 
 def is_sensible(message: Message) -> bool:
-    """Whether a peer that follows the protocol could have sent it; types are the codec's concern."""
+    """Whether a correct peer could have sent the message. The codec has already checked the types."""
     match message:
         case PreVoteRequest() | VoteRequest():
             return _are_counts(message.term, message.last_index) and 0 <= message.last_term < message.term

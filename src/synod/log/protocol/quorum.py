@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The arithmetic of majorities, and nothing else. Ongaro's dissertation, sections 3.4 and 3.6."""
+"""Majority calculations (dissertation, sections 3.4 and 3.6)."""
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
@@ -8,7 +8,7 @@ from synod.base.ids import NodeName
 
 
 class Outcome(Enum):
-    """What the votes cast so far decide."""
+    """The outcome of an election, given the votes so far."""
 
     OPEN = "open"
     WON = "won"
@@ -16,12 +16,12 @@ class Outcome(Enum):
 
 
 def majority(count: int) -> int:
-    """Return how many of ``count`` voters are a majority; 1 of 0, which nobody can reach."""
+    """Return the size of a majority of ``count`` voters. For 0 voters this is 1, so it is never met."""
     return count // 2 + 1
 
 
 def reached(voters: Sequence[NodeName], values: Mapping[NodeName, int]) -> int:
-    """Return the highest value that a majority of the voters has reached; one without a value has 0."""
+    """Return the highest value that a majority of the voters has reached. A missing value counts as 0."""
     if not voters:
         return 0
     ranked = sorted([values.get(voter, 0) for voter in voters])
@@ -29,7 +29,7 @@ def reached(voters: Sequence[NodeName], values: Mapping[NodeName, int]) -> int:
 
 
 def tally(voters: Sequence[NodeName], votes: Mapping[NodeName, bool]) -> Outcome:
-    """Return the outcome; votes of nodes that are not voters do not count."""
+    """Return the outcome of an election, ignoring the votes of nodes that are not voters."""
     needed = majority(len(voters))
     granted = sum(1 for voter in voters if votes.get(voter, False))
     refused = sum(1 for voter in voters if not votes.get(voter, True))

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A snapshot: what the log up to one entry comes to, so that the entries need not be kept.
+"""Snapshots, which replace the entries of the log up to an index.
 
-Besides the host's state it holds what the log itself knows by that entry: the members, and which requests
-have taken effect. Without the latter a retry would take effect twice on some nodes only. Ongaro's
-dissertation, chapter 5 and section 6.3.
+Besides the host's state, a snapshot contains the log's own state: the configuration and the deduplication
+table. Without that table, a retry would take effect twice on some nodes only. See the dissertation, chapter
+5 and section 6.3.
 
-One form serves the disk and the wire: a length (32 bits, big-endian), the head of that length, then the
-host's state as it is. Fields are only ever added, last and with a default (architecture, decision 16).
+Disk and wire use the same encoding: a length (32 bits, big-endian), a header of that length, and then the
+host's state unchanged. New fields go last, with a default (see base/codec.py).
 """
 
 import struct
@@ -23,7 +23,7 @@ _LENGTH: Final = struct.Struct(">I")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Heard:
-    """Which requests of one client have taken effect; see dedup.py."""
+    """The requests of a client that have taken effect; see dedup.py."""
 
     client: NodeName
     boot: str
@@ -31,32 +31,32 @@ class Heard:
     """The highest sequence number."""
 
     window: bytes
-    """Big-endian; bit i: ``last - i`` took effect."""
+    """A big-endian bitmap in which bit i means that request ``last - i`` took effect."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """All that the committed entries up to ``index`` come to."""
+    """The result of applying the committed entries up to ``index``."""
 
     index: Index
-    """The last entry that is included, from 1."""
+    """The index of the last included entry, at least 1."""
 
     term: Term
-    """Of that entry."""
+    """The term of that entry."""
 
     configuration: Configuration
-    """The members then."""
+    """The configuration as of that entry."""
 
     requests: tuple[Heard, ...]
-    """Least recently heard client first."""
+    """The deduplication table, with the least recently used client first."""
 
     state: bytes = field(repr=False)
-    """The host's, after it applied that entry."""
+    """The host's state after applying that entry."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Head:
-    """All but the host's state."""
+    """The fields of a snapshot other than the host's state."""
 
     index: Index
     term: Term
@@ -79,7 +79,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> Snapshot:
-    """Read a snapshot; raise MalformedError for anything else."""
+    """Decode a snapshot. Raise MalformedError if the data is not a valid snapshot."""
     if len(data) < _LENGTH.size:
         raise MalformedError("it is too short for a snapshot")
     end = _LENGTH.size + _LENGTH.unpack_from(data)[0]

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What writes come to: the meaning of Persist, for whoever keeps a log or reads one. Knows no files."""
+"""Applies Persist effects to a log in memory, for code that writes or replays the log on disk."""
 
 from synod.base.ids import Index, Term
 from synod.log.protocol.effects import Persist
@@ -11,17 +11,17 @@ class Stored:
     """Hard state, the newest snapshot, and the entries after it."""
 
     def __init__(self, durable: Durable | None = None) -> None:
-        """Begin with what is durable, or with nothing."""
+        """Start from a durable state, or with an empty log."""
         durable = durable if durable is not None else Durable()
         self.hard_state = durable.hard_state
         self.snapshot = durable.snapshot
         self.entries = list(durable.entries)
         self.base = _end_of(durable.snapshot)
-        """Index and term of the entry before the first."""
+        """The index and term of the entry that precedes ``entries``."""
 
     @property
     def durable(self) -> Durable:
-        """All of it, as a node that starts gets it."""
+        """The contents, in the form that a starting node needs."""
         return Durable(hard_state=self.hard_state, entries=tuple(self.entries), snapshot=self.snapshot)
 
     @property
@@ -35,7 +35,7 @@ class Stored:
         return self.last[0]
 
     def write(self, persist: Persist) -> None:
-        """Take a write, but for its snapshot; raise ValueError if it contradicts what is there."""
+        """Apply a write, except for its snapshot. Raise ValueError if it contradicts the log."""
         hard, cut = persist.hard_state, persist.truncate_from
         if hard is not None:
             if hard.term < self.hard_state.term:
@@ -54,13 +54,13 @@ class Stored:
             self.entries.append(entry)
 
     def begin_after(self, snapshot: Snapshot) -> None:
-        """Let a snapshot take the place of the entries up to its own, and of all that disagree with it."""
+        """Replace the entries that a snapshot covers, or all entries if the log does not match it."""
         is_held = self.holds(snapshot.index, snapshot.term)
         self.entries = [entry for entry in self.entries if is_held and entry.index > snapshot.index]
         self.snapshot, self.base = snapshot, _end_of(snapshot)
 
     def holds(self, index: Index, term: Term) -> bool:
-        """Whether an entry is there, or gone into the snapshot with all others up to the snapshot's own."""
+        """Whether the log contains this entry, or the snapshot covers it."""
         base, base_term = self.base
         if index <= base:
             return index < base or term == base_term

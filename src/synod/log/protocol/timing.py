@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How long the log waits, and how much it holds: every number the core depends on, each with its reason.
+"""The timeouts and size limits of the log, each with its reason.
 
-The election timeout follows Ongaro's rule (dissertation, section 3.9): broadcast time << election timeout.
-It is long because a cluster may live on slow, shared machines where a disk or a scheduler stalls for
-hundreds of milliseconds; speed after a crash comes from the reset stream instead (``stream_loss_min``).
+The election timeout follows the rule of the dissertation, section 3.9: broadcast time << election timeout.
+It is long because a cluster may run on slow, shared machines, where a disk or a scheduler stalls for
+hundreds of milliseconds. Elections after a crash are still fast, because the reset of the leader's stream
+triggers them (``stream_loss_min``).
 """
 
 from dataclasses import dataclass
@@ -12,57 +13,58 @@ from typing import Final
 from synod.base.usec import USEC_PER_MSEC, Usec
 
 PAYLOAD_BYTES_MAX: Final = 1 << 20
-"""Largest payload of one entry: a plan for thousands of units fits, a mistake that logs a file does not."""
+"""The largest payload of an entry. A plan for thousands of units fits; a file logged by mistake does not."""
 
 BATCH_BYTES_MAX: Final = 256 << 10
-"""Payload bytes after which a batch is full: 2 ms of a 1 Gbit/s link, so that heartbeats are not delayed."""
+"""The payload bytes of a full batch: 2 ms on a 1 Gbit/s link, so that heartbeats are not delayed."""
 
 BATCH_ENTRIES_MAX: Final = 128
-"""Entries in one AppendEntries: bounds the work of one step() for small entries."""
+"""The most entries in an AppendEntries. This bounds the work of a step() when entries are small."""
 
 INFLIGHT_MAX: Final = 16
-"""Batches sent to a peer and not acknowledged; bounds the memory that a slow peer costs."""
+"""The most unacknowledged batches per peer. This bounds the memory that a slow peer costs."""
 
 UNCOMMITTED_ENTRIES_MAX: Final = 4096
-"""Uncommitted entries with which a leader refuses proposals: backpressure instead of growth."""
+"""The number of uncommitted entries at which a leader refuses proposals, as backpressure."""
 
 UNCOMMITTED_BYTES_MAX: Final = 16 << 20
-"""Payload bytes of the same."""
+"""The corresponding limit on the payload bytes of uncommitted entries."""
 
 PENDING_PROPOSALS_MAX: Final = 1024
-"""Proposals of this node whose outcome is open; equals the window in which a retry is recognised."""
+"""The most pending proposals of a node. It equals the window in which a retry is recognised."""
 
 PENDING_READS_MAX: Final = 1024
-"""Read barriers that are under way, on the asking node and on the leader."""
+"""The most pending read barriers, both on the requesting node and on the leader."""
 
 BOOT_LENGTH_MAX: Final = 64
-"""Characters of a client's incarnation: a boot id and some more."""
+"""The most characters in ReqId.boot: enough for a boot id and a suffix."""
 
 COUNT_MAX: Final = 1 << 62
-"""Terms, indices, rounds and sequence numbers stay below: out of reach, and any encoding carries them."""
+"""The bound on terms, indices, rounds and sequence numbers. It is never reached, and fits any encoding."""
 
 VOTERS_MAX: Final = 9
-"""A tenth voter makes every commit slower and tolerates no further loss."""
+"""The most voters. A tenth voter would slow every commit and tolerate no further failure."""
 
 CLIENTS_MAX: Final = 4096
-"""Proposers remembered for recognising retries; the one longest silent is forgotten first."""
+"""The most clients in the deduplication table. The least recently used client is dropped first."""
 
 ENTRY_BYTES: Final = 256
-"""What an entry costs besides its payload, in memory and on a disk: small ones are not free."""
+"""The approximate overhead of an entry beyond its payload, in memory and on disk."""
 
 TAIL_BYTES: Final = 1 << 20
-"""Entries that stay in memory although a snapshot covers them, each with ENTRY_BYTES: who was away for some
-seconds, or is a little slower than the others, needs no snapshot.
+"""The size of the entries that stay in memory although a snapshot covers them, including ENTRY_BYTES.
+
+A follower that was away for a few seconds, or is slightly slow, then needs no snapshot.
 """
 
 CHUNK_BYTES: Final = 64 << 10
-"""One piece of a snapshot: 50 ms of a 10 Mbit/s link, so that a heartbeat behind it is not late."""
+"""The size of a snapshot chunk: 50 ms on a 10 Mbit/s link, so that the next heartbeat is not late."""
 
 CHUNKS_MAX: Final = 4
-"""Pieces sent and not acknowledged: 5 MB/s over a round trip of 50 ms, and 0.2 s of a 10 Mbit/s link."""
+"""The most unacknowledged chunks: 5 MB/s with a round trip of 50 ms, and 0.2 s on a 10 Mbit/s link."""
 
 SNAPSHOT_BYTES_MAX: Final = 256 << 20
-"""Largest snapshot, which has to fit into the memory of every node: a hundred times that of 5,000 units."""
+"""The largest snapshot, which must fit in every node's memory: 100 times the size for 5,000 units."""
 
 
 _HEARTBEAT: Final = Usec(250 * USEC_PER_MSEC)
@@ -74,22 +76,22 @@ _STREAM_LOSS_MAX: Final = Usec(150 * USEC_PER_MSEC)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timing:
-    """Periods and timeouts of one node; all voters of a cluster should use the same."""
+    """The intervals and timeouts of a node. All voters of a cluster should use the same values."""
 
     heartbeat: Usec = _HEARTBEAT
-    """Between two heartbeats of a leader: four must be lost in a row before an election."""
+    """The interval between a leader's heartbeats. Four must be lost in a row before an election."""
 
     election_min: Usec = _ELECTION_MIN
-    """Silence after which a leader counts as dead, and after which it steps down itself."""
+    """The shortest election timeout. A leader that no majority responds to steps down after this time."""
 
     election_max: Usec = _ELECTION_MAX
-    """Latest start of an election; the spread keeps voters from campaigning at the same moment."""
+    """The longest election timeout. The spread keeps voters from campaigning at the same moment."""
 
     stream_loss_min: Usec = _STREAM_LOSS_MIN
-    """Earliest campaign after the leader's stream was reset: the others get time to notice the same."""
+    """The shortest wait to campaign after the leader's stream was reset, so that the others notice too."""
 
     stream_loss_max: Usec = _STREAM_LOSS_MAX
-    """Latest campaign after that; pre-vote makes a needless one harmless."""
+    """The longest such wait. Pre-vote makes an unnecessary campaign harmless."""
 
     def __post_init__(self) -> None:
         if not 0 < self.heartbeat * 2 <= self.election_min < self.election_max:

@@ -1,21 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two voters, and the proof that one is off: the one case in which a voter goes on without a majority.
+"""The only case in which a voter continues without a majority: the other of two voters is off.
 
-A pair commits with both, so each of the two holds all that was ever committed under it. If one is proved to
-be off, by a fence device or an administrator, the other may count it as agreeing, and begins its term by
-making it a learner. That is safe under four conditions, each of which a mutation in the tests takes away:
+A configuration of two voters, a *pair*, needs both for a commit. So each has every entry that was committed
+under that configuration. If a fence device or an administrator confirms that one voter is off, the other may
+count it as agreeing, and begins a term whose first entry makes it a learner. This is safe under four
+conditions. The tests have a mutation that removes each of them.
 
-1. The pair is known to be committed; so is, to both, every change away from it before anything is committed
-   under what follows. Otherwise a third node, or the partner alone, might have gone on without this node.
-2. An entry that this node wrote in this life is known to be committed in the present term. Otherwise the
-   partner may have gone on alone while this node was off, or may do so on a proof that is on its way: what
-   it sent meanwhile shows that it was there, not that it has heard of this life. Afterwards it can not,
-   without proving this node off, which ends this life.
-3. The proof is younger than anything heard from the partner: one that has come back has a life of its own.
-4. The device, or the administrator, does not lie. No quorum helps against that; none is asked.
+1. The pair is known to be committed. Both voters also know that a change away from the pair is committed
+   before anything is committed under the next configuration. Otherwise a third node, or the partner alone,
+   might have continued without this node.
+2. An entry that this node has written since it started is known to be committed in the current term.
+   Otherwise the partner may have continued alone while this node was off, or may still do so on a proof that
+   is in transit. Messages from the partner show only that it was running, not that it knows of this node's
+   restart. After that commit, the partner can continue alone only with a new proof that this node is off,
+   which ends this run of the node.
+3. The proof is newer than the last message from the partner. It does not apply to a partner that has
+   restarted since.
+4. The device or the administrator reports the truth. A quorum could not check that, and none is required.
 
-Not in the dissertation. Compare two_node and wait_for_all of votequorum(5), which give up the log's safety
-when both nodes go on, and Viewstamped Replication's witnesses, which need a third machine.
+This is not in the dissertation. Compare two_node and wait_for_all of votequorum(5), which give up the log's
+safety if both nodes continue, and the witnesses of Viewstamped Replication, which need a third machine.
 """
 
 from collections.abc import Sequence
@@ -27,10 +31,10 @@ PAIR = 2
 
 
 def electorates(open_views: Sequence[Configuration]) -> tuple[tuple[NodeName, ...], ...]:
-    """Return the sets of voters each of which has to agree by a majority.
+    """Return the sets of voters that must each agree by a majority.
 
-    ``open_views`` begin with the one that is known to be committed. The last is in effect; pairs before it
-    have a say for as long as it is not known that they have agreed to what followed.
+    ``open_views`` begins with the last configuration that is known to be committed, and ends with the
+    configuration in effect. An earlier pair must also agree until it is known to have committed the change.
     """
     if len(open_views) == 1:
         return (open_views[0].voters,)
@@ -39,7 +43,7 @@ def electorates(open_views: Sequence[Configuration]) -> tuple[tuple[NodeName, ..
 
 
 def partner(name: NodeName, open_views: Sequence[Configuration]) -> NodeName | None:
-    """Return the voter whose absence, once proved, leaves everything to ``name``; None: there is none."""
+    """Return the voter whose proven absence would leave ``name`` as the only voter, or None."""
     if any(len(view.voters) > PAIR or name not in view.voters for view in open_views):
         return None
     others = {voter for view in open_views for voter in view.voters if voter != name}

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Proposals and reads of this node's own callers, from the question to the answer.
+"""Tracks the proposals and reads of this node's callers, from the request to the result.
 
-A node that does not lead forwards them to the leader it knows, naming the term, so that no other leader
-takes them. It never forwards again by itself: once the leader may be gone, the outcome is reported as open,
-and the caller may retry with the same ``req``. The outcome of a proposal is seen in the log like everyone
-else's.
+A follower forwards a request to the leader that it knows. The request names the term, so that no other
+leader accepts it. The follower never forwards it again: if the leader may be lost, the outcome is reported
+as unknown, and the caller may retry with the same ``req``. A successful proposal has no reply; the node sees
+it committed in the log.
 """
 
 from synod.base.ids import NodeName
@@ -22,7 +22,7 @@ _NONCE_LIMIT = 1 << 63
 
 
 class Clients:
-    """What callers on this node wait for, and what other nodes ask of this one as leader."""
+    """The pending requests of local callers, and the handling of requests that peers forward."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -32,15 +32,15 @@ class Clients:
 
     @property
     def deadline(self) -> Usec | None:
-        """When expire() wants to be called."""
+        """The time at which expire() must be called."""
         return self._readers.deadline
 
     def expire(self) -> None:
-        """Give up reads that nobody answered."""
+        """Fail the reads that have timed out."""
         self._state.effects.extend(self._readers.expire(self._state.now))
 
     def settle(self) -> None:
-        """Note the outcomes among the effects of this step, and release reads that may now go on."""
+        """Complete the proposals that this step's effects decide, and the reads that are now ready."""
         for effect in tuple(self._state.effects):
             match effect:
                 case Committed(req=req):
@@ -50,8 +50,8 @@ class Clients:
         self._state.effects.extend(self._readers.ready(self._state.commit))
 
     def lose_leader(self) -> None:
-        """The leader that had the requests is gone: their outcome is open."""
-        self.settle()  # what this very step has committed is not open
+        """Report the outcome of pending proposals as unknown and fail pending reads: the leader is lost."""
+        self.settle()  # proposals that this step has committed are no longer pending
         self._leave_open("the leader changed before the outcome was known")
         self._state.effects.extend(self._readers.abandon())
 
@@ -61,7 +61,7 @@ class Clients:
         self._pending.clear()
 
     def receive(self, peer: NodeName, message: Message, leading: Leadership | None) -> None:
-        """Digest what another node says of a proposal or a read."""
+        """Handle a peer's message about a proposal or a read."""
         match message:
             case Forward():
                 self.take_forwarded(peer, message, leading)
@@ -75,9 +75,9 @@ class Clients:
     # Proposals
 
     def propose(self, event: Propose, leading: Leadership | None) -> None:
-        """Take a proposal of a caller here."""
+        """Handle a proposal of a local caller."""
         if event.req in self._pending:
-            return  # one outcome answers both
+            return  # the result of the pending attempt also serves this retry
         state = self._state
         reason = self._refusal(event, leading)
         if reason is not None:
@@ -90,7 +90,7 @@ class Clients:
             state.send(state.leader, Forward(term=state.term, req=event.req, payload=event.payload))
 
     def refuse(self, req: ReqId, reason: str) -> None:
-        """Reject a proposal that this node can not even forward."""
+        """Reject a proposal without forwarding it."""
         self._reject(req, reason, definite=True)
 
     def _refusal(self, event: Propose, leading: Leadership | None) -> str | None:
@@ -105,7 +105,7 @@ class Clients:
         return None if self._state.leader is not None else "no leader is known"
 
     def take_forwarded(self, peer: NodeName, message: Forward, leading: Leadership | None) -> None:
-        """Take a proposal of a caller elsewhere, if this node leads in the term that the message names."""
+        """Append a forwarded proposal if this node leads in the message's term, or refuse it."""
         reason: str | None = "not the leader"
         if leading is not None and message.term == self._state.term:
             reason = leading.refusal(len(message.payload))
@@ -115,9 +115,9 @@ class Clients:
             self._state.send(peer, ForwardRefused(term=message.term, req=message.req, reason=reason))
 
     def forward_refused(self, peer: NodeName, message: ForwardRefused) -> None:
-        """Pass on a refusal; one by an earlier leader says nothing about a later attempt."""
+        """Report a refusal to the caller. A refusal by an earlier leader does not apply to a retry."""
         state = self._state
-        self.settle()  # what this very step has committed is answered
+        self.settle()  # proposals that this step has committed are no longer pending
         if peer == state.leader and message.term == state.term and message.req in self._pending:
             del self._pending[message.req]
             self._reject(message.req, message.reason, definite=True)
@@ -128,7 +128,7 @@ class Clients:
     # Reads
 
     def read(self, token: int, leading: Leadership | None) -> None:
-        """Take a read of a caller here."""
+        """Handle a read request of a local caller."""
         state = self._state
         if state.leader is None or self._readers.is_full:
             state.effects.append(ReadFailed(token=token))
@@ -140,18 +140,18 @@ class Clients:
             state.effects.extend(self._readers.answered(token, None))
 
     def read_for(self, peer: NodeName, message: ReadRequest, leading: Leadership | None) -> None:
-        """Take a read of a caller elsewhere, if this node leads in the term that the message names."""
+        """Begin a peer's read barrier if this node leads in the message's term, or refuse it."""
         if (leading is None or message.term != self._state.term
                 or not leading.read(peer, message.nonce, message.token)):
             self._state.send(peer, ReadReply(nonce=message.nonce, token=message.token, index=None))
 
     def read_answered(self, message: ReadReply) -> None:
-        """Note an answer, unless it was meant for this node's earlier life."""
+        """Handle the leader's reply, unless it is for an earlier run of this node."""
         if message.nonce == self._nonce:
             self._state.effects.extend(self._readers.answered(message.token, message.index))
 
     def release(self, leading: Leadership) -> None:
-        """Answer the reads that the leader's heartbeats have confirmed, and commit what a majority holds."""
+        """Advance the commit index, and reply to the reads that a heartbeat round has confirmed."""
         for barrier in leading.advance():
             if barrier.asker is None:
                 self._state.effects.extend(self._readers.answered(barrier.token, barrier.index))

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""This node's snapshots, made of its host's state or got from a leader, and what follows once durable.
+"""Writes this node's own snapshots and those from a leader, and compacts the log afterwards.
 
-Law: what is gone from the log is in a durable snapshot. An entry is forgotten, and a snapshot that came from
-a leader is applied and acknowledged, only after SnapshotPersisted.
+Invariant: every entry that was dropped from the log is covered by a durable snapshot. So entries are
+dropped, and a leader's snapshot is applied and acknowledged, only after SnapshotPersisted.
 """
 
 from collections import deque
@@ -21,11 +21,11 @@ class Compaction:
         self._state = state
         self._tail_bytes = tail_bytes
         self._writing: deque[Snapshot] = deque()
-        # The requests that had taken effect by the newest snapshot: the table of Delivery is ahead of it.
+        # The deduplication table as of the newest snapshot. The table in Delivery is ahead of it.
         self._requests = EffectiveRequests(state.snapshot.requests if state.snapshot is not None else ())
 
     def compact(self, event: Compact) -> None:
-        """Make a snapshot of the host's state, unless it is old or the disk is still at the last one."""
+        """Take a snapshot of the host's state, unless it is outdated or another is being written."""
         state = self._state
         begin = state.snapshot.index if state.snapshot is not None else Index(0)
         if self._writing or not begin < event.index <= state.commit:
@@ -39,7 +39,7 @@ class Compaction:
                              requests=self._requests.heard(), state=event.state))
 
     def take(self, snapshot: Snapshot) -> None:
-        """Keep a leader's snapshot, which is ahead of all that is committed here."""
+        """Write a leader's snapshot, which is ahead of this node's commit index."""
         assert snapshot.index > self._state.commit
         self._state.is_installing = True
         self._write(snapshot)
@@ -49,13 +49,14 @@ class Compaction:
         self._state.save(snapshot)
 
     def persisted(self, index: Index) -> None:
-        """Draw the conclusions from a snapshot that is durable."""
+        """Install each snapshot that has become durable, or drop the entries that it covers."""
         while self._writing and self._writing[0].index <= index:
             self._state.snapshot = snapshot = self._writing.popleft()
             if snapshot.index > self._state.commit:
                 self._state.install(snapshot)
                 self._requests = EffectiveRequests(snapshot.requests)
             else:
-                # It may be under way to a peer when the next one comes: what follows must still be there.
+                # The previous snapshot may still be in transit to a peer, which then needs the entries after
+                # it.
                 tail_bytes = max(self._tail_bytes, len(snapshot.state))
                 self._state.forget(snapshot.index, tail_bytes)

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who leads: timeouts, pre-votes, votes. Ongaro's dissertation, sections 3.4, 3.6.1, 4.2.3 and 9.6.
+"""Leader election: timeouts, pre-votes and votes (dissertation, sections 3.4, 3.6.1, 4.2.3 and 9.6).
 
-A voter that hears no leader first asks whether it would be elected (pre-vote) and only then begins a new
-term, so that a node which cannot win never disturbs those who have a leader. Whoever hears a live leader
-grants neither.
+When its election timer expires, a voter first requests pre-votes, and begins a new term only if it could
+win. So a node that cannot win never disrupts a working leader. A node that has a live leader grants neither
+a pre-vote nor a vote, except for a leadership transfer.
 """
 
 from typing import Final
@@ -15,23 +15,23 @@ from synod.log.protocol.messages import PreVoteReply, PreVoteRequest, VoteReply,
 from synod.log.raft.state import State
 
 _HASTY_TRIES: Final = 10
-"""Quick pre-votes after a reset stream: about one second in all, for peers that notice the reset later."""
+"""The number of fast pre-votes after a stream reset: about 1 s in all, for peers that notice it later."""
 
 
 class Election:
-    """The timer of a node that does not lead, and the votes cast for it in its present campaign."""
+    """The election timer of a node that does not lead, and the votes of its current campaign."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._votes: dict[NodeName, bool] = {}
         self._confirmed_at = Usec(0)
-        self._heard: Usec | None = None  # when the leader last spoke; None: its stream is lost
+        self._heard: Usec | None = None  # time of the leader's last message; None after a stream loss
         self._hasty_tries = 0
         self.deadline = Usec(0)
 
     @property
     def has_live_leader(self) -> bool:
-        """Whether an election is needless as far as this node can tell."""
+        """Whether this node leads, or had a message from its leader within ``election_min``."""
         state = self._state
         if state.posture is Role.LEADER:
             return True
@@ -40,7 +40,7 @@ class Election:
 
     @property
     def is_won(self) -> bool:
-        """Whether the present campaign is won; the own vote counts once it is durable."""
+        """Whether the current campaign is won. This node's own vote counts once it is durable."""
         state = self._state
         votes = dict(self._votes)
         if state.posture is Role.PRE_CANDIDATE or state.is_vote_durable:
@@ -49,22 +49,22 @@ class Election:
 
     @property
     def confirmed_at(self) -> Usec:
-        """Latest time at which one of those who voted for this node can have confirmed another leader.
+        """The latest time at which any node that voted for this node can have confirmed another leader.
 
-        No earlier leader was confirmed by a majority later than that: the voters' majority shares a member
-        with each such majority, and who votes confirms no leader of an earlier term any more.
+        No majority confirmed an earlier leader after that time: every majority shares a member with this
+        node's voters, and a node that has voted no longer confirms leaders of earlier terms.
         """
         return max(self._confirmed_at, self._state.confirmed_at)
 
     # Timer
 
     def arm(self) -> None:
-        """Wait for a randomised election timeout from now."""
+        """Set the timer to a randomised election timeout."""
         timing = self._state.timing
         self._arm_between(timing.election_min, timing.election_max)
 
     def arm_hasty(self) -> None:
-        """Wait for the short randomised delay after a reset stream from now."""
+        """Set the timer to the short randomised delay that follows a stream reset."""
         timing = self._state.timing
         self._arm_between(timing.stream_loss_min, timing.stream_loss_max)
 
@@ -74,22 +74,22 @@ class Election:
         self.deadline = Usec(self._state.now + low + self._state.entropy.below(high - low))
 
     def heard_leader(self) -> None:
-        """Note a sign of life of this term's leader."""
+        """Record a message from the leader of this term, and reset the timer."""
         self._heard = self._state.now
         self._hasty_tries = 0
         self.arm()
 
     def lost_stream(self) -> None:
-        """The leader's stream was reset, or its machine does not answer: it counts as dead until heard.
+        """Treat the leader as lost until its next message: its stream was reset, or has stalled.
 
-        A campaign follows soon; if it was needless the others prevent it by their pre-votes.
+        A campaign follows soon. If the leader is alive, the other voters refuse their pre-votes.
         """
         self._heard = None
         self._hasty_tries = _HASTY_TRIES
         self.arm_hasty()
 
     def timed_out(self) -> None:
-        """Ask for pre-votes, or elect oneself where nobody else votes."""
+        """Request pre-votes, or campaign immediately if this node is the only voter."""
         state = self._state
         if self._hasty_tries > 0:
             self._hasty_tries -= 1
@@ -115,7 +115,7 @@ class Election:
                                                 last_term=state.log.last_term))
 
     def campaign(self, *, transfer: bool = False) -> None:
-        """Begin a new term, vote for oneself and ask the others to."""
+        """Begin a new term, vote for this node, and request the votes of the others."""
         state = self._state
         state.term, state.vote = Term(state.term + 1), state.name
         state.posture, state.leader = Role.CANDIDATE, None
@@ -136,35 +136,36 @@ class Election:
         self.campaign()
 
     def count_pre_vote(self, peer: NodeName, reply: PreVoteReply) -> None:
-        """Count an answer to the present question; one about another term says nothing."""
+        """Count a reply to the current pre-vote. Replies about other terms are ignored."""
         state = self._state
         asked = Term(state.term + 1)
         if state.posture is Role.PRE_CANDIDATE and reply.term == (asked if reply.granted else state.term):
             self._votes[peer] = reply.granted
 
     def count_vote(self, peer: NodeName, reply: VoteReply) -> None:
-        """Count a vote cast in this term; a voter has one, however often its answer arrives."""
+        """Count a vote of this term. A repeated reply counts only once."""
         if self._state.posture is Role.CANDIDATE and reply.term == self._state.term:
             self._votes[peer] = reply.granted
             if reply.granted:
                 self._confirmed_at = max(self._confirmed_at, Usec(self._state.now - reply.quiet))
             elif self._hasty_tries > 0:
-                self.arm_hasty()  # a split vote: the leader is known to be gone, and leases run on
+                # Split vote: retry soon, because the leader is lost and leases are expiring.
+                self.arm_hasty()
 
     # Voter
 
     def answer_pre_vote(self, peer: NodeName, request: PreVoteRequest) -> None:
-        """Say whether a campaign of ``peer`` would get this node's vote; promises nothing."""
+        """Reply whether this node would vote for ``peer``. The reply is not binding."""
         state = self._state
         granted = (request.term > state.term and not self.has_live_leader
                    and state.may_elect(request.last_term, request.last_index))
         state.send(peer, PreVoteReply(term=request.term if granted else state.term, granted=granted))
 
     def answer_vote(self, peer: NodeName, request: VoteRequest) -> None:
-        """Vote at most once per term, for a log that holds all that this one does."""
+        """Vote at most once per term, and only for a candidate whose log is at least as up to date."""
         state = self._state
         if request.term >= state.term and self.has_live_leader and not request.transfer:
-            return  # not even the newer term is taken over: its owner may be a node that was removed
+            return  # do not even adopt the newer term: the sender may have been removed
         if request.term > state.term:
             state.become_follower(request.term, None)
         granted = (request.term == state.term and state.vote in (None, peer)

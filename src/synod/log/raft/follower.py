@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The receiving side of replication. Ongaro's dissertation, section 3.5 and chapter 5.
+"""The follower's side of log replication (dissertation, section 3.5 and chapter 5).
 
-What was verified against the leader of a term and what is durable are two numbers; an acknowledgement never
-exceeds either. A heartbeat is answered at once even while the disk is busy, so a slow disk costs throughput,
-not leaders. While a snapshot is being written the log stays as it is, so that the disk and this node come to
-the same conclusion about what the snapshot leaves of it.
+The follower tracks how far its log matches the current leader's log, and how far it is durable. It
+acknowledges the lower of the two. It replies to a heartbeat immediately even while the disk is busy, so a
+slow disk reduces throughput but causes no election. The log does not change while a leader's snapshot is
+being written, so the disk and the memory keep the same entries afterwards.
 """
 
 from synod.base.ids import Index, NodeName, Term
@@ -26,21 +26,21 @@ from synod.log.raft.state import State
 
 
 class Follower:
-    """How far this node's log agrees with the leader's."""
+    """Tracks how far this node's log matches the leader's log."""
 
     def __init__(self, state: State, election: Election, archive: Compaction) -> None:
         self._state = state
         self._election = election
         self._archive = archive
         self._incoming = Incoming()
-        self._term = Term(0)  # the term that the rest belongs to
+        self._term = Term(0)  # the term to which the following fields apply
         self._round = 0
-        self._verified = Index(0)  # the log agrees with the leader's up to here
+        self._verified = Index(0)  # the log matches the leader's log up to this index
         self._acknowledged = Index(0)
-        self._answered = 0  # the youngest round that an acknowledgement has named
+        self._answered = 0  # the latest round that this node has acknowledged
 
     def receive(self, peer: NodeName, message: AppendEntries) -> None:
-        """Digest a leader's message."""
+        """Handle an AppendEntries message."""
         state = self._state
         if not self._accept_leader(peer, message.term):
             return
@@ -59,13 +59,13 @@ class Follower:
                 self._acknowledge(peer)
 
     def receive_piece(self, peer: NodeName, message: InstallSnapshot) -> None:
-        """Digest a piece of a leader's snapshot."""
+        """Handle a chunk of a leader's snapshot."""
         state = self._state
         if not self._accept_leader(peer, message.term):
             return
         state.horizon = max(state.horizon, message.index)
         if message.index <= state.commit or state.log.term_at(message.index) == message.last_term:
-            # All of it is here: since the entry agrees, so does what comes before it.
+            # The snapshot is not needed: its last entry matches, so all earlier entries match too.
             self._verified = max(self._verified, message.index)
             self._acknowledge(peer)
         elif not state.is_installing:
@@ -76,16 +76,16 @@ class Follower:
                 self._archive.take(snapshot)
 
     def lost_stream(self) -> None:
-        """The leader may not have got what was acknowledged."""
+        """Acknowledge the next message in any case, because the last acknowledgement may be lost."""
         self._answered = 0
 
     @property
     def _has_news(self) -> bool:
-        """Whether an acknowledgement would tell the leader anything."""
+        """Whether an acknowledgement would report a new round or a higher index."""
         return self._round > self._answered or self._acknowledgeable > self._acknowledged
 
     def persisted(self) -> None:
-        """Acknowledge what has become durable."""
+        """Acknowledge the entries that have become durable."""
         state = self._state
         if (state.posture is Role.FOLLOWER and state.leader is not None and state.term == self._term
                 and self._acknowledgeable > self._acknowledged):
@@ -93,7 +93,7 @@ class Follower:
 
     @property
     def _acknowledgeable(self) -> Index:
-        """How far the log agrees durably; where it begins late, it begins with what every leader holds."""
+        """The index up to which the log matches and is durable. The base matches every leader's log."""
         log = self._state.log
         return min(max(self._verified, log.base_index), log.stable)
 
@@ -103,7 +103,7 @@ class Follower:
             state.send(peer, StaleTerm(term=state.term))
             return False
         if state.posture is Role.LEADER and term == state.term:
-            return False  # two leaders in a term: the peer broke the protocol
+            return False  # two leaders in a term: the peer violates the protocol
         if term == state.term and state.leader not in (None, peer):
             return False
         state.become_follower(term, peer)
@@ -114,16 +114,16 @@ class Follower:
         return True
 
     def merge(self, entries: tuple[Entry, ...]) -> bool:
-        """Make the log agree with the leader's entries; return False if they contradict what is committed.
+        """Merge the leader's entries into the log. Return False if they conflict with a committed entry.
 
-        Only a real disagreement truncates: a late message that repeats a part of the log must not take back
-        what was acknowledged after it.
+        Only a real conflict truncates the log. A delayed message that repeats earlier entries must not
+        remove entries that were acknowledged since.
         """
         state = self._state
         conflict = state.log.first_conflict(entries)
         if conflict is not None:
             if conflict <= state.commit:
-                return False  # what is committed never changes: the peer broke the protocol
+                return False  # committed entries never change: the peer violates the protocol
             state.truncate(conflict)
         for entry in entries:
             if entry.index > state.log.last_index:

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The leader's role: what a node does only during a term in which it leads.
+"""The leader's duties: heartbeats, commits, membership changes, transfers and read barriers.
 
-Check-quorum (dissertation, section 6.2): a leader that no majority has answered for an election timeout
-resigns, so that its clients learn it and its followers are free to elect. Membership changes: chapter 4;
-transfer: section 3.10.
+A leader steps down if no majority has responded for an election timeout (check-quorum; dissertation, section
+6.2). Its clients then notice the failure, and its followers are free to elect another leader. Membership
+changes follow chapter 4, and leadership transfer follows section 3.10.
 """
 
 from synod.base.ids import Index, NodeName
@@ -29,20 +29,23 @@ class Leadership:
         self._round_sent: dict[int, Usec] = {}
         self._heartbeat_due = state.now
         self._excused_until = state.now
-        self._transfer: tuple[NodeName, Usec] | None = None  # to whom, until when
+        self._transfer: tuple[NodeName, Usec] | None = None  # (target, deadline)
         self._is_transfer_sent = False
-        self._departure: int | None = None  # the first round that tells of this node's committed demotion
+        self._departure: int | None = None  # first round that announces this node's committed demotion
         self._open_bytes = sum(len(entry.payload) for entry in state.log.between(Index(state.commit + 1),
                                                                                  state.log.last_index))
         state.leader = state.name
         state.contact = state.now
         self._first_index = Index(state.log.last_index + 1)
-        self._append(configuration=self._first_view)  # commits what older terms left (section 3.6.2)
+        self._append(configuration=self._first_view)  # commits the entries of older terms (section 3.6.2)
         self.heartbeat()
 
     @property
     def _first_view(self) -> Configuration:
-        """The members as they are; whoever was elected by a proof goes on as the only voter."""
+        """The configuration for the term's first entry.
+
+        It is unchanged, unless the partner is known to be off. This node then becomes the only voter.
+        """
         state = self._state
         view = state.views.current
         if state.absent is None or state.absent != state.partner:
@@ -54,7 +57,7 @@ class Leadership:
 
     @property
     def deadline(self) -> Usec:
-        """When tick() wants to be called."""
+        """The time at which tick() must be called."""
         deadline = min(self._heartbeat_due, self._quorum_due)
         return min(deadline, self._transfer[1]) if self._transfer is not None else deadline
 
@@ -65,16 +68,16 @@ class Leadership:
         return max(Usec(state.contact + state.timing.election_min), self._excused_until)
 
     def excuse(self) -> None:
-        """This node itself stood still: wait a heartbeat for the answers that are there to be read."""
+        """Postpone check-quorum by a heartbeat interval after a local stall, to read queued replies."""
         self._excused_until = Usec(self._state.now + self._state.timing.heartbeat)
 
     @property
     def has_lost_quorum(self) -> bool:
-        """Whether no majority has answered anything sent within an election timeout."""
+        """Whether no majority has acknowledged a round that was sent within ``election_min``."""
         return self._state.now >= self._quorum_due
 
     def tick(self) -> list[Effect]:
-        """Send the heartbeat that is due; give up a transfer that takes too long."""
+        """Send a heartbeat if it is due, and abort a transfer that has timed out."""
         if self._state.now >= self._heartbeat_due:
             self.heartbeat()
         if self._transfer is not None and self._state.now >= self._transfer[1]:
@@ -83,33 +86,33 @@ class Leadership:
         return []
 
     def heartbeat(self) -> None:
-        """Begin a round."""
+        """Begin a heartbeat round."""
         state = self._state
         self._heartbeat_due = Usec(state.now + state.timing.heartbeat)
         self.replication.heartbeat()
         self._round_sent[self.replication.round] = state.now
 
-    # Answers
+    # Replies
 
     def accepted(self, peer: NodeName, message: AppendAccepted) -> None:
-        """A peer holds something."""
+        """Handle a peer's acknowledgement."""
         if self.replication.progress(peer) is None:
             return
         self.replication.accepted(peer, message)
         self._offer_transfer()
 
     def refused(self, peer: NodeName, message: AppendRefused) -> None:
-        """A peer lacks something."""
+        """Handle a peer's refusal of an AppendEntries."""
         if self.replication.progress(peer) is not None:
             self.replication.refused(peer, message)
 
     def snapshot_received(self, peer: NodeName, message: SnapshotReceived) -> None:
-        """A peer has got a part of a snapshot."""
+        """Handle a peer's acknowledgement of snapshot chunks."""
         if self.replication.progress(peer) is not None:
             self.replication.snapshot_received(peer, message)
 
     def advance(self) -> list[Barrier]:
-        """Commit what a majority holds; return the read barriers that are passed."""
+        """Commit the entries that a majority has stored, and return the read barriers that have passed."""
         state = self._state
         index = self.replication.committable()
         if index > state.commit:
@@ -125,9 +128,9 @@ class Leadership:
         return self._barriers.passed(answered) if state.commit >= self._first_index else []
 
     def is_removal_known(self) -> bool:
-        """Return whether the removal or demotion of this node is committed, and a majority knows that.
+        """Return whether this node's removal or demotion is committed, and a majority knows that.
 
-        Who does not know it may need this node's vote, which may not be there any more.
+        A node that does not know may still need this node's vote, which may no longer be available.
         """
         state = self._state
         if state.is_voter or state.views.changed_at > state.commit:
@@ -138,14 +141,14 @@ class Leadership:
         return self.replication.answered_round() >= self._departure
 
     def retire(self) -> None:
-        """Let the voter that holds most take over at once, after this node's own removal."""
+        """Ask the most up-to-date voter to campaign immediately, after this node's removal or demotion."""
         state = self._state
         state.send(max(state.voters, key=self.replication.match), TimeoutNow(term=state.term))
 
     # Proposals
 
     def refusal(self, size: int) -> str | None:
-        """Return why a payload of ``size`` bytes is not taken now, or None."""
+        """Return why a payload of ``size`` bytes cannot be accepted now, or None."""
         state = self._state
         if self._transfer is not None:
             return f"leadership is being transferred to '{self._transfer[0]}'; try again"
@@ -155,7 +158,7 @@ class Leadership:
         return None
 
     def propose(self, req: ReqId, payload: bytes) -> None:
-        """Take a payload for which refusal() is None."""
+        """Append a payload for which refusal() is None."""
         self._open_bytes += len(payload)
         self._append(payload=payload, req=req)
 
@@ -168,7 +171,7 @@ class Leadership:
     # Members
 
     def change(self, operation: Operation, node: NodeName) -> str | None:
-        """Append a changed configuration, or return why not."""
+        """Append the changed configuration and return None, or return why the change is refused."""
         state = self._state
         if state.commit < self._first_index:
             return "the leader is new and has not committed anything yet; try again"
@@ -183,14 +186,14 @@ class Leadership:
         return reason
 
     def forget_removed(self) -> None:
-        """Stop replicating to a removed node once its removal is committed, and it was told so."""
+        """Stop replicating to a removed node once the commit of its removal has been sent to it."""
         if self._state.views.changed_at <= self._state.commit:
             self.replication.forget_others()
 
     # Transfer
 
     def transfer(self, to: NodeName) -> str | None:
-        """Begin to hand over, or return why not."""
+        """Begin a leadership transfer and return None, or return why it is refused."""
         state = self._state
         if self._transfer is not None:
             return f"leadership is being transferred to '{self._transfer[0]}'"
@@ -214,7 +217,7 @@ class Leadership:
     # Reads
 
     def read(self, asker: NodeName | None, nonce: int, token: int) -> bool:
-        """Begin a read barrier; return False when there are too many."""
+        """Begin a read barrier. Return False if too many are pending."""
         if self._barriers.is_full:
             return False
         self._barriers.add(Barrier(asker=asker, nonce=nonce, token=token, round=self.replication.round + 1,

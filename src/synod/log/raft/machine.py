@@ -1,29 +1,28 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The ordered log of one node: Raft (Ongaro's dissertation) as a state machine without I/O.
+"""A node's ordered log: Raft (Ongaro's dissertation) as a state machine without I/O.
 
-Laws
+Invariants:
 
-1. Nothing that a node says depends on what a crash could make it forget. ``State.send`` holds messages back
-   until the term and vote are durable; acknowledgements and the leader's own count stop at ``log.stable``.
-2. A node votes once per term, and only for a log that holds all that its own holds.
-3. A leader commits by counting only entries of its own term, and never removes an entry of its own log.
-4. A follower removes an entry only for a real disagreement, and a committed one never.
-5. Members change by one server at a time, only after the leader has committed an entry of its term, and take
-   effect when appended.
-6. Whoever hears a live leader helps no one to replace it, and who knows that it lacks committed entries does
-   not try.
-7. What a peer sends may be late, repeated, lost or senseless. It is ignored then, and never raises.
-8. A node whose disk failed falls silent for good.
-9. What is gone from a log is in a durable snapshot. One that a leader sends is durable before it is
-   acknowledged or applied, and takes nothing back that was committed.
+1. No message depends on state that a crash could lose. ``State.send`` withholds messages until the term and
+   vote are durable. Acknowledgements and the leader's own match index stop at ``log.stable``.
+2. A node votes once per term, and only for a candidate whose log is at least as up to date as its own.
+3. A leader commits by counting replicas only for entries of its own term, and never truncates its own log.
+4. A follower removes an entry only if it conflicts with the leader's log, and never a committed entry.
+5. Membership changes by one server at a time, and only after the leader has committed an entry of its term.
+   A change takes effect when it is appended.
+6. A node that has a live leader does not help to replace it. A node that knows that it lacks committed
+   entries does not campaign.
+7. Messages may be delayed, duplicated, lost or invalid. Stale and invalid messages are ignored, and never
+   raise an exception.
+8. A node whose disk has failed sends no more messages.
+9. Every compacted entry is covered by a durable snapshot. A leader's snapshot is durable before it is
+   acknowledged or applied, and never reverts a committed entry.
 
-Theory of operation
-
-``step`` passes events to the component concerned (Election, Follower, Leadership, Clients). A node that wins
-or loses leadership changes its role before the next event. Everything else is computed once for the whole
-batch: the commit index, the entries to write and to send, and changes of the soft state. A node campaigns
-after a silence of ``election_min`` to ``election_max``, or soon after its leader's stream was reset. A
-leader's state is one Leadership object, which is dropped when the node steps down.
+``step`` passes each event to Election, Follower, Leadership or Clients. A node that wins or loses leadership
+changes its role before the next event. Everything else is computed once for the whole batch: the commit
+index, the entries to write and to send, and changes of the soft state. A node campaigns after
+``election_min`` to ``election_max`` without a message from its leader, or soon after the leader's stream was
+reset. A leader's state is a Leadership object, which is dropped when the node steps down.
 """
 
 from typing import Final
@@ -86,18 +85,18 @@ from synod.log.raft.state import State
 
 
 class Raft:
-    """One node's log. Give it every event in order; carry out the effects in order."""
+    """A node's Raft log. The host passes every event in order, and executes the effects in order."""
 
-    vacancy: Final = Usec(0)  # the voters themselves notice that a leader is lost
+    vacancy: Final = Usec(0)  # the voters themselves detect a lost leader
 
     def __init__(self, *, name: NodeName, entropy: Entropy, timing: Timing | None = None,
                  durable: Durable | None = None, initial: Configuration | None = None,
                  tail_bytes: int = TAIL_BYTES) -> None:
-        """Start as ``name``, or start again from what is durable.
+        """Start the node ``name``, or restart it from ``durable``.
 
-        ``initial`` are the members before the first entry: on the founder itself alone, at every start; on a
-        joiner nobody, for it only listens until the log makes it a member. Entries of ``tail_bytes`` stay in
-        memory although a snapshot covers them.
+        ``initial`` is the configuration before the first entry. The founder passes itself as the only voter,
+        at every start. A joining node passes no members, and only receives entries until the log makes it a
+        member. ``tail_bytes`` of entries stay in memory although a snapshot covers them.
         """
         durable = durable if durable is not None else Durable()
         self._state = State(name=name, timing=timing if timing is not None else Timing(), entropy=entropy,
@@ -116,7 +115,7 @@ class Raft:
 
     @property
     def timing(self) -> Timing:
-        """How long this node waits for what."""
+        """The timeouts of this node."""
         return self._state.timing
 
     @property
@@ -126,7 +125,7 @@ class Raft:
 
     @property
     def role(self) -> Role:
-        """Role now."""
+        """The current role."""
         return self._state.role
 
     @property
@@ -140,60 +139,60 @@ class Raft:
 
     @property
     def term(self) -> Term:
-        """Present term, durable or not."""
+        """The current term, durable or not."""
         return self._state.term
 
     @property
     def leader(self) -> NodeName | None:
-        """Leader of the present term, as far as known."""
+        """The leader of the current term, or None if it is unknown."""
         return self._state.leader
 
     @property
     def commit_index(self) -> Index:
-        """Everything up to here was emitted."""
+        """The index up to which entries have been delivered to the host."""
         return self._state.commit
 
     @property
     def last_index(self) -> Index:
-        """Newest entry in this node's log, committed or not."""
+        """The index of this node's newest entry, committed or not."""
         return self._state.log.last_index
 
     @property
     def voters(self) -> tuple[NodeName, ...]:
-        """Voters in effect; a change is in effect before it is committed."""
+        """The current voters. A change takes effect before it is committed."""
         return self._state.voters
 
     @property
     def electors(self) -> tuple[NodeName, ...]:
-        """Whose word counts: the voters, and those of a pair before, as long as that may not know it."""
+        """The nodes whose votes count: the voters, and a previous pair until the change is committed."""
         return self._state.electors
 
     @property
     def partner(self) -> NodeName | None:
-        """The other one of two voters, without which this node may go on when PeerOff is told of it.
+        """The other of two voters, if PeerOff for it would let this node continue alone.
 
-        None: there is no such voter, or this node can not know what that one has committed alone.
+        None if there is no such voter, or if that voter may have committed entries without this node.
         """
         return self._state.partner
 
     @property
     def learners(self) -> tuple[NodeName, ...]:
-        """Learners in effect."""
+        """The current learners."""
         return self._state.views.current.learners
 
     @property
     def quorate(self) -> bool:
-        """Whether a majority answered a leader lately, as far as known here: this is news, not a lease.
+        """Whether a majority has recently responded to a leader. This is a hint, not a lease.
 
-        On a leader: something it sent within ``election_min`` was answered by a majority, or it was just
-        elected. On any other node: a leader's message arrived whose sender's youngest answer by a majority,
-        dated back from the arrival by the age it states, is at most ``election_max`` ago; transit is not
-        subtracted. A node that itself stood still gets a heartbeat more to read its messages.
+        On a leader: a majority has acknowledged a round that was sent within ``election_min``, or the node
+        was just elected. On any other node: the leader's last acknowledged round is at most ``election_max``
+        old. That time is the arrival of the leader's message minus its ``quorum_age``, so it ignores network
+        delay. A node that has stalled gets another heartbeat interval to read its messages.
         """
         return self._outward.is_quorate
 
     def match_index(self, peer: NodeName) -> Index | None:
-        """Return how far ``peer`` is known to agree durably; None if this node does not replicate to it."""
+        """Return the match index of ``peer``, or None if this node does not replicate to it."""
         if self._leading is None:
             return None
         if peer == self._state.name:
@@ -202,7 +201,7 @@ class Raft:
 
     @property
     def deadline(self) -> Usec | None:
-        """Earliest time at which step() wants a Tick, or None for never."""
+        """The earliest time at which step() needs a Tick, or None if it needs none."""
         if not self._is_started:
             return Usec(0)
         state = self._state
@@ -221,7 +220,7 @@ class Raft:
     # Events
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
-        """Digest one event at time ``now``, which never decreases."""
+        """Handle an event at time ``now``, which must never decrease, and return the effects."""
         state = self._state
         deadline = self.deadline if isinstance(event, Tick) else None
         state.now = max(state.now, now)
@@ -277,7 +276,7 @@ class Raft:
                     state.effects.append(TransferRejected(to=to, reason=refusal))
 
     def _take(self, event: Event) -> None:
-        """Digest news from a peer, or from the disk."""
+        """Handle an event from a peer or from the disk."""
         match event:
             case PeerOff(peer=peer) if peer == self._state.partner:
                 self._election.go_on_alone(peer)
@@ -298,7 +297,7 @@ class Raft:
                 self._take_stored(event)
 
     def _take_stored(self, event: Event) -> None:
-        """Digest news of what is durable, or of what may now be forgotten."""
+        """Handle the result of a write, or a request for compaction."""
         match event:
             case Persisted(seq=seq):
                 self._state.persisted(seq)
@@ -315,10 +314,10 @@ class Raft:
                 self._state.become_follower(self._state.term, None)
 
     def _tick(self, deadline: Usec | None) -> None:
-        """Do what is due.
+        """Handle expired timers.
 
-        A tick that comes much too late means that the whole node stood still, not that the others were
-        silent: their messages wait to be read. So it is given a moment to read them, once.
+        A very late tick means that this node stalled, and that the peers' messages may be waiting unread.
+        The node then gets a short grace period to read them, but not twice in a row.
         """
         state = self._state
         self._clients.expire()
@@ -350,7 +349,7 @@ class Raft:
     def _contact_due(self, contact: Usec) -> Usec:
         return max(Usec(contact + self._state.timing.election_max + 1), self._excused_until)
 
-    # Conclusions
+    # Work after each event or batch
 
     def _settle_leadership(self) -> None:
         """Become the leader, or step down."""
@@ -366,7 +365,7 @@ class Raft:
             leading.abandon_reads()
 
     def _settle(self) -> None:
-        """Draw the conclusions that any event may have made possible."""
+        """Commit, write, send and report whatever the events of this step have made possible."""
         if self._leading is not None:
             self._settle_leader(self._leading)
         self._state.flush()
@@ -408,7 +407,7 @@ class Raft:
         state = self._state
         is_prospective = isinstance(message, PreVoteReply) and message.granted
         if message.term > state.term and not is_prospective:
-            if peer in state.views.current.members:  # a removed node cannot depose anyone
+            if peer in state.views.current.members:  # a removed node cannot depose a leader
                 state.become_follower(message.term, None)
             return
         match message:

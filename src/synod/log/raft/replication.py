@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The leader's knowledge of each peer's log, and what to send it next.
+"""The leader's side of log replication: each peer's progress, and the messages to send next.
 
-A peer is probed, one batch at a time, until its log is found to agree; from then on batches are pipelined,
-up to INFLIGHT_MAX ahead of the acknowledgements. A reset stream or a refusal leads back to probing. A peer
-that needs entries which are gone gets a snapshot, and meanwhile empty heartbeats; it holds what they ask for
-when the snapshot is installed. Ongaro's dissertation, sections 3.5, 5.1 and 10.2.
+The leader probes a peer, one batch at a time, until it finds where their logs match. It then pipelines up to
+INFLIGHT_MAX unacknowledged batches. A stream reset or a refusal returns the peer to probing. A peer that
+needs compacted entries gets a snapshot, and meanwhile empty heartbeats, which match its log once the
+snapshot is installed. See the dissertation, sections 3.5, 5.1 and 10.2.
 """
 
 from collections import deque
@@ -30,40 +30,40 @@ _NOTHING: Final = Index(0)
 
 @dataclass(slots=True, kw_only=True)
 class Progress:
-    """One peer. Invariant: match < next."""
+    """The replication state of a peer. Invariant: match < next."""
 
     next: Index
     """First entry not yet sent."""
 
     match: Index = _NOTHING
-    """Durable on the peer and equal to ours up to here."""
+    """The peer's log is durable and matches the leader's log up to this index."""
 
     round: int = 0
-    """Youngest heartbeat that was answered."""
+    """The latest heartbeat round that the peer has replied to."""
 
     is_probing: bool = True
-    """Whether it is unknown that the peer holds the entry before ``next``."""
+    """Whether it is still unknown if the peer has the entry before ``next``."""
 
     is_waiting: bool = False
-    """Whether a probe is under way; a heartbeat is one as well."""
+    """Whether a probe is in flight. A heartbeat also counts as a probe."""
 
     probe_end: Index = _NOTHING
-    """Last entry that the probe under way carries; 0: it carries none."""
+    """The last entry of the probe in flight, or 0 if the probe is empty."""
 
     commit_sent: Index = _NOTHING
     inflight: deque[Index] = field(default_factory=deque)
     """Last index of each batch sent and not acknowledged."""
 
     snapshot: Outgoing | None = None
-    """Under way to the peer, whose log ends too early; then ``next`` follows it, and no entries are sent."""
+    """The snapshot being sent to the peer. Meanwhile no entries are sent, and ``next`` points after it."""
 
     def sent_up_to(self, index: Index) -> None:
-        """Note a batch under way that ends at ``index``."""
+        """Record a batch in flight that ends at ``index``."""
         self.next = Index(index + 1)
         self.inflight.append(index)
 
     def probe_from(self, index: Index) -> None:
-        """Forget what is under way and find out anew what the peer holds."""
+        """Forget the batches in flight, and probe again from ``index``."""
         self.next = max(Index(self.match + 1), index)
         self.is_probing, self.is_waiting = True, False
         self.probe_end = _NOTHING
@@ -71,44 +71,44 @@ class Progress:
 
 
 class Replication:
-    """Progress of every peer of one leader, in the order of their names."""
+    """The progress of all peers of a leader."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._peers: dict[NodeName, Progress] = {}
         self.round = 0
-        """The youngest heartbeat sent."""
+        """The latest heartbeat round that was sent."""
 
         self.include_members()
 
     @property
     def peers(self) -> tuple[NodeName, ...]:
-        """Who is sent entries: the other members, and a removed one until its removal is committed."""
+        """The nodes that get entries: the other members, and a removed node until that is committed."""
         return tuple(self._peers)
 
     def progress(self, peer: NodeName) -> Progress | None:
-        """Return what is known of a peer, None when it is not replicated to."""
+        """Return the progress of a peer, or None if the leader does not replicate to it."""
         return self._peers.get(peer)
 
     def match(self, peer: NodeName) -> Index:
-        """Return how far a peer is known to agree durably."""
+        """Return the match index of a peer, or 0 for an unknown peer."""
         return self._peers[peer].match if peer in self._peers else _NOTHING
 
     def include_members(self) -> None:
-        """Begin to replicate to new members, and to whoever has a say besides them."""
+        """Begin to replicate to new members, and to any other node whose vote still counts."""
         for peer in dict.fromkeys(self._state.views.current.members + self._state.electors):
             if peer != self._state.name and peer not in self._peers:
                 self._peers[peer] = Progress(next=Index(self._state.log.last_index + 1))
 
     def forget_others(self) -> None:
-        """Stop replicating to nodes that are no members any more."""
+        """Stop replicating to nodes that are no longer members."""
         members = self._state.views.current.members
         self._peers = {peer: progress for peer, progress in self._peers.items() if peer in members}
 
     # Sending
 
     def heartbeat(self) -> None:
-        """Begin a new round: everyone is sent something."""
+        """Begin a new round, and send a message to every peer."""
         self.round += 1
         for peer, progress in self._peers.items():
             if progress.snapshot is not None:
@@ -116,7 +116,7 @@ class Replication:
             self._send(peer)
 
     def broadcast(self) -> None:
-        """Send everyone what it lacks, as far as its window allows."""
+        """Send each peer the entries and the commit index that it lacks, as far as its window allows."""
         last = self._state.log.last_index
         for peer, progress in self._peers.items():
             while self._has_news(progress):
@@ -148,7 +148,7 @@ class Replication:
             progress.sent_up_to(entries[-1].index)
 
     def _begin_snapshot(self, peer: NodeName, progress: Progress) -> None:
-        """Send the newest snapshot to a peer that needs what is no longer in the log."""
+        """Send the newest snapshot to a peer that needs compacted entries."""
         newest = self._state.snapshot
         assert newest is not None
         progress.probe_from(Index(newest.index + 1))
@@ -162,17 +162,17 @@ class Replication:
             self._state.send(peer, piece)
 
     def _entries_for(self, progress: Progress) -> tuple[Entry, ...]:
-        """Return the next batch; nothing for a full window, nor for a probe that is repeated."""
+        """Return the next batch; empty for a full window, a repeated probe or a snapshot transfer."""
         if len(progress.inflight) >= INFLIGHT_MAX or (progress.is_probing and progress.is_waiting):
             return ()
         if progress.snapshot is not None:
             return ()
         return self._state.log.batch(progress.next)
 
-    # Answers
+    # Replies
 
     def accepted(self, peer: NodeName, message: AppendAccepted) -> None:
-        """Note an acknowledgement; late and repeated ones change nothing."""
+        """Record an acknowledgement. Delayed and repeated acknowledgements change nothing."""
         progress = self._peers[peer]
         if message.match > self._state.log.last_index:
             return
@@ -190,7 +190,7 @@ class Replication:
             progress.inflight.popleft()
 
     def refused(self, peer: NodeName, message: AppendRefused) -> None:
-        """Go back to where the logs may agree; a refusal of an older message changes nothing."""
+        """Move ``next`` back to where the logs may match, unless the refusal is for an older message."""
         progress, log = self._peers[peer], self._state.log
         progress.round = max(progress.round, min(message.round, self.round))
         if message.prev_index <= progress.match or message.prev_index >= progress.next:
@@ -203,27 +203,28 @@ class Replication:
         progress.probe_from(Index(min(message.prev_index, limit + 1)))
 
     def snapshot_received(self, peer: NodeName, message: SnapshotReceived) -> None:
-        """Go on with a snapshot; an answer about another one changes nothing."""
+        """Continue a snapshot transfer. A reply about another snapshot changes nothing."""
         snapshot = self._peers[peer].snapshot
         if snapshot is not None and snapshot.index == message.index:
             snapshot.answered(message.offset)
             self._send_pieces(peer, snapshot.next())
 
     def lost_stream(self, peer: NodeName) -> None:
-        """What was under way to the peer may be gone."""
+        """Return the peer to probing, because the messages in flight may be lost."""
         progress, log = self._peers.get(peer), self._state.log
         if progress is not None and progress.snapshot is None:
-            # Of whom nothing is known it is not to be assumed that it holds nothing: that costs a snapshot.
+            # If the match index is before the base, probe from the end. Otherwise a peer whose progress is
+            # merely unknown would get a snapshot.
             is_known = progress.match >= log.base_index
             progress.probe_from(_NOTHING if is_known else Index(log.last_index + 1))
 
-    # What a majority has
+    # Majorities
 
     def committable(self) -> Index:
-        """Return the highest index that is durable on a majority and of the present term (section 3.6.2).
+        """Return the highest index that is durable on a majority if it is of the current term, else 0.
 
-        An entry of an older term commits only through a later one of ours: counting its copies proves
-        nothing, as Figure 3.7 shows.
+        An entry of an older term is committed only through a later entry of the current term. Counting its
+        replicas is not safe (section 3.6.2, Figure 3.7).
         """
         state = self._state
         matches: dict[NodeName, int] = {peer: progress.match for peer, progress in self._peers.items()}
@@ -232,7 +233,7 @@ class Replication:
         return index if state.log.term_at(index) == state.term else _NOTHING
 
     def answered_round(self) -> int:
-        """Return the youngest round that a majority has answered; oneself answers at once."""
+        """Return the latest round that a majority, including this node, has acknowledged."""
         rounds = {peer: progress.round for peer, progress in self._peers.items()}
         rounds[self._state.name] = self.round
         return self._state.agreed(rounds)

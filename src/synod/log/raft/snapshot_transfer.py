@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A snapshot on its way to a peer whose log ends before the leader's begins, seen from both ends.
+"""Both ends of the transfer of a snapshot to a peer that needs compacted entries.
 
-It goes in pieces, a few ahead of the answers, so that heartbeats and everything else on the stream go on in
-between. Each answer says how much has arrived without a gap. Whatever was lost, by a reset stream or with
-the receiver's memory, is sent again from there, a heartbeat later. Ongaro's dissertation, section 5.1.
+The leader sends chunks with a small window, so that heartbeats and other messages on the stream are not
+blocked. Each reply reports how many consecutive bytes have arrived. If a stream reset or a restart of the
+receiver loses data, the leader resends from that offset with a later heartbeat. See the dissertation,
+section 5.1.
 """
 
 from synod.base.codec import MalformedError
@@ -14,10 +15,10 @@ from synod.log.protocol.timing import CHUNK_BYTES, CHUNKS_MAX
 
 
 class Outgoing:
-    """The leader's end: what one peer has, and what is under way to it."""
+    """The leader's end of a transfer: the bytes sent to a peer, and the bytes acknowledged."""
 
     def __init__(self, snapshot: Snapshot, term: Term, data: bytes | None) -> None:
-        """Begin a transfer in a leader's term; ``data`` are the snapshot's bytes, if they are loaded."""
+        """Begin a transfer in the leader's ``term``. ``data`` is the encoded snapshot, if available."""
         self.index = snapshot.index
         self.data = encode_snapshot(snapshot) if data is None else data
         self._last_term = snapshot.term
@@ -27,13 +28,13 @@ class Outgoing:
         self._is_moving = False
 
     def answered(self, offset: int) -> None:
-        """Note how much has arrived; less than before means that the peer has forgotten it."""
+        """Record how much has arrived. A lower offset than before means that the peer has lost data."""
         offset = min(offset, len(self.data))
         self._is_moving = self._is_moving or offset > self._arrived
         self._arrived, self._sent = offset, max(self._sent, offset)
 
     def next(self) -> list[InstallSnapshot]:
-        """Return the pieces that may follow now."""
+        """Return the chunks that the window allows now."""
         pieces = []
         while self._sent < min(len(self.data), self._arrived + CHUNKS_MAX * CHUNK_BYTES):
             pieces.append(self._piece(self._sent))
@@ -41,7 +42,7 @@ class Outgoing:
         return pieces
 
     def remind(self) -> list[InstallSnapshot]:
-        """Return what to send with a heartbeat: if nothing has arrived since the last one, that again."""
+        """Return the chunks to resend with a heartbeat, if nothing arrived since the last heartbeat."""
         if self._is_moving:
             self._is_moving = False
             return []
@@ -54,16 +55,16 @@ class Outgoing:
 
 
 class Incoming:
-    """The follower's end: the pieces of one snapshot of one leader."""
+    """The follower's end of a transfer: the received chunks of a single snapshot."""
 
     def __init__(self) -> None:
         self._key: tuple[NodeName, Term, Index, int] | None = None
         self._data = bytearray()
 
     def add(self, peer: NodeName, message: InstallSnapshot) -> int:
-        """Take a piece, if it is the next one; return how much of its snapshot is there.
+        """Store a chunk if it is the next in order, and return how many bytes have arrived.
 
-        A piece of another snapshot begins that one anew: two are never mixed.
+        A chunk of a different snapshot discards the received data, so snapshots are never mixed.
         """
         key = (peer, message.term, message.index, message.size)
         if key != self._key:
@@ -73,7 +74,7 @@ class Incoming:
         return len(self._data)
 
     def finish(self, message: InstallSnapshot) -> Snapshot | None:
-        """Return the snapshot, and keep nothing of it, once it is complete; None if it is senseless."""
+        """Return the snapshot, or None if it is incomplete or invalid. Complete data is discarded."""
         if len(self._data) < message.size:
             return None
         data, self._data, self._key = bytes(self._data), bytearray(), None

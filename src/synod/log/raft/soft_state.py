@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the rest of the node is told of: role, term and leader, and whether a majority answers."""
+"""Reports changes of role, term, leader and quorum to the host."""
 
 from synod.base.ids import NodeName, Term
 from synod.log.protocol.effects import QuorumLost, QuorumRegained, Role, RoleChanged
@@ -8,7 +8,7 @@ from synod.log.raft.state import State
 
 
 class SoftState:
-    """The last that was told."""
+    """The values that were last reported."""
 
     def __init__(self, state: State, election: Election) -> None:
         self._state = state
@@ -21,7 +21,7 @@ class SoftState:
         return self._state.role, self._state.term, self._state.leader
 
     def settle(self) -> bool:
-        """Tell what has changed; return whether a leader that was known is none any more."""
+        """Emit RoleChanged if needed, and return whether a known leader has been lost or replaced."""
         state, present, (_, term, leader) = self._state, self._present, self._told
         has_lost_leader = leader is not None and (term, leader) != (state.term, state.leader)
         if present != self._told:
@@ -31,7 +31,7 @@ class SoftState:
         return has_lost_leader
 
     def settle_quorum(self) -> None:
-        """Tell whether a majority answers, if that has changed."""
+        """Emit QuorumLost or QuorumRegained if the quorum has changed."""
         is_quorate = self._state.contact is not None
         if is_quorate is not self.is_quorate:
             self.is_quorate = is_quorate

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What all parts of one log share: term, vote, role, entries, and the gate before all that leaves.
+"""The state that all parts of Raft share: term, vote, role, entries, and outgoing messages.
 
-The gate is the one place that enforces "durable before it is said" (dissertation, section 3.8): a message
-leaves only when the term and vote under which it was made are durable. What a message says about entries is
-limited to durable ones by those who write it, with ``log.stable``.
+``send`` is the only place that enforces "persist before sending" (dissertation, section 3.8): a message is
+withheld until the term and vote under which it was created are durable. The code that builds an
+acknowledgement limits it to durable entries, with ``log.stable``.
 """
 
 from collections import deque
@@ -24,15 +24,15 @@ from synod.log.protocol.timing import Timing
 from synod.log.protocol.two_node import electorates, partner
 
 _WITHHELD_MAX: Final = 1024
-"""Messages that wait for the disk, a minute of heartbeats; beyond it the oldest is dropped as if lost."""
+"""The most messages withheld for the disk: a minute of heartbeats. Beyond that, the oldest is dropped."""
 
 
 class State:
-    """Mutable state of one log; every part reads it, and changes it through a method where there is one."""
+    """The mutable state of a log. All parts read it, and change it through a method if there is one."""
 
     def __init__(self, *, name: NodeName, timing: Timing, entropy: Entropy, durable: Durable,
                  initial: Configuration) -> None:
-        """Begin with what is durable; ``initial`` are the members before the first entry."""
+        """Start from ``durable``. ``initial`` is the configuration before the first entry."""
         hard_state, snapshot = durable.hard_state, durable.snapshot
         self.name = name
         self.timing = timing
@@ -49,32 +49,30 @@ class State:
         self.commit: Index = self.log.base_index
         self.horizon: Index = hard_state.horizon
         self.posture = Role.FOLLOWER
-        """The role, apart from being a learner, which follows from the configuration."""
+        """The role, with FOLLOWER for a learner too. Being a learner follows from the configuration."""
 
         self.leader: NodeName | None = None
         self.is_reluctant = False
-        """Whether this node lets the others campaign first: it leads only when nobody else can."""
+        """Whether this node lets the others campaign first, so that it leads only if no other node can."""
 
         self.contact: Usec | None = None
-        """When, as far as known here, a majority last answered a leader; None: too long ago, or never."""
+        """When a majority last responded to a leader, as far as known; None if too long ago, or never."""
 
         self.confirmed_at = Usec(0)
-        """When this node last answered a leader, or was one; what it did before its start counts as done at
-        the start.
-        """
+        """When this node last replied to a leader or was the leader; at least the time of its start."""
 
         self.absent: NodeName | None = None
-        """Who was proved to be off and not heard since; see protocol/two_node.py for the consequences."""
+        """The voter that was proved to be off and has sent nothing since; see protocol/two_node.py."""
 
         self.snapshot = snapshot
-        """The newest that is durable; what is gone from the log is in it."""
+        """The newest durable snapshot, which covers all compacted entries."""
 
         self.is_installing = False
-        """Whether a leader's snapshot is being written: until it is durable the log stays as it is."""
+        """Whether a leader's snapshot is being written. The log does not change until it is durable."""
 
         self._is_current = False
         self._inherited = self.log.last_index
-        """Up to where entries may have been committed without a word from this life of the node."""
+        """Entries up to this index may have been committed without this run of the node taking part."""
         self.now = Usec(0)
         self.effects: list[Effect] = []
         self._delivery = Delivery(snapshot)
@@ -82,12 +80,12 @@ class State:
         self._written = hard_state
         self._seq = 0
         self._durable_seq = 0
-        self._barrier = 0  # the Persist that carries the present term and vote
+        self._barrier = 0  # the Persist that carries the current term and vote
         self._withheld: deque[tuple[int, Send]] = deque(maxlen=_WITHHELD_MAX)
 
     @property
     def role(self) -> Role:
-        """Role as seen from outside."""
+        """The role as reported to the host."""
         if self.posture is Role.FOLLOWER and not self.may_campaign:
             return Role.LEARNER
         return self.posture
@@ -104,11 +102,11 @@ class State:
 
     @property
     def may_campaign(self) -> bool:
-        """Whether this node is a voter, or was one and its removal is not known to be committed.
+        """Whether this node is a voter, or was a voter and its removal is not known to be committed.
 
-        In the second case it may be the only one whose log is long enough to be elected (section 4.2.2); it
-        then needs the votes of the others and counts for nothing itself. The same holds of one of a pair
-        that has a say in what follows (log.protocol.two_node).
+        In the second case it may be the only node whose log is complete enough to win (section 4.2.2). It
+        then needs the votes of the others, and its own vote does not count. A voter of a previous pair may
+        also campaign while that pair must still agree (protocol/two_node.py).
         """
         is_known = self.is_voter or self.name in self.views.at(self.commit).voters
         return is_known or self.name in self.electors
@@ -122,18 +120,18 @@ class State:
 
     @property
     def electorates(self) -> tuple[tuple[NodeName, ...], ...]:
-        """The sets of voters each of which has to agree; one, but for a change away from two voters."""
+        """The sets of voters that must each agree: a single set, except while a pair is being changed."""
         return electorates(self.views.open_after(self.commit))
 
     @property
     def electors(self) -> tuple[NodeName, ...]:
-        """Everyone whose word may count, by name."""
+        """The nodes whose votes may count, sorted by name."""
         sets = self.electorates
         return sets[0] if len(sets) == 1 else tuple(sorted({voter for voters in sets for voter in voters}))
 
     @property
     def partner(self) -> NodeName | None:
-        """The voter without which this one may go on once it is proved to be off; None: there is none."""
+        """The voter without which this node may continue once it is proved to be off, or None."""
         if not self._is_current or self.is_installing:
             return None
         return partner(self.name, self.views.open_after(self.commit))
@@ -151,11 +149,11 @@ class State:
         return all(tally(voters, votes) is Outcome.WON for voters in self.electorates)
 
     def may_elect(self, last_term: Term, last_index: Index) -> bool:
-        """Whether a log that ends so holds all that this node would have to answer for.
+        """Whether a candidate with this last term and index is up to date enough for this node's vote.
 
-        An elector answers for its whole log (section 3.6.1). Who is none any more has a say only in the
-        opinion of nodes that do not know it yet, and answers for what is committed: it may have led after
-        its own demotion, and hold entries that nobody else needs.
+        An elector compares its whole log (section 3.6.1). A former elector is asked only by nodes that do
+        not know of the change yet, and compares only its committed entries: it may have led after its own
+        demotion, and have entries that no other node needs.
         """
         if self.name in self.electors:
             return self.log.is_up_to_date(last_term, last_index)
@@ -164,7 +162,7 @@ class State:
     # Term and role
 
     def become_follower(self, term: Term, leader: NodeName | None) -> None:
-        """Follow; a newer term forgets the vote."""
+        """Become a follower. A newer term resets the vote."""
         assert term >= self.term
         if self.posture is Role.LEADER:
             self.confirmed_at = self.now
@@ -175,18 +173,18 @@ class State:
     # Entries
 
     def append(self, entry: Entry) -> None:
-        """Add an entry; a configuration takes effect now."""
+        """Append an entry. A configuration takes effect immediately."""
         self.log.append(entry)
         self._note_configuration(entry)
 
     def truncate(self, index: Index) -> None:
-        """Remove the entries from ``index``, none of them committed, and their configurations."""
+        """Remove the uncommitted entries from ``index`` on, and revert their configurations."""
         assert index > self.commit
         self.log.truncate(index)
         self.views.truncate(index)
 
     def commit_to(self, index: Index) -> None:
-        """Emit what is committed up to ``index``, as far as this log holds it."""
+        """Commit and deliver the entries up to ``index``, as far as this log has them."""
         for entry in self.log.between(Index(self.commit + 1), index):
             self.commit = entry.index
             effect = self._delivery.deliver(entry)
@@ -197,10 +195,10 @@ class State:
         if is_of_this_term and self.commit > self._inherited:
             self._is_current = True
         if self.absent is not None and self.absent not in self.electors:
-            self.absent = None  # the proof has served; a later one has to be younger
+            self.absent = None  # the proof has been used; continuing alone again needs a newer proof
 
     def install(self, snapshot: Snapshot) -> None:
-        """Let a leader's snapshot, which is durable, take the place of the log and of the host's state."""
+        """Replace the log and the host's state with a leader's snapshot, which is durable."""
         self.is_installing = False
         self.log.restart(snapshot.index, snapshot.term)
         self.views = Views(snapshot.configuration, snapshot.index)
@@ -210,7 +208,7 @@ class State:
         self.commit_to(snapshot.index)
 
     def forget(self, index: Index, tail_bytes: int) -> None:
-        """Let go of what a durable snapshot covers, but for the last ``tail_bytes`` of entries."""
+        """Drop the entries that a durable snapshot covers, except for the last ``tail_bytes``."""
         self.log.forget(index, tail_bytes)
         self.views.forget(index)
 
@@ -218,11 +216,11 @@ class State:
         if entry.configuration is not None:
             self.views.append(entry.index, entry.configuration)
 
-    # The gate
+    # Persisting before sending
 
     @property
     def is_vote_durable(self) -> bool:
-        """Whether the present term and vote are durable."""
+        """Whether the current term and vote are durable."""
         return not self._is_vote_unsaved and self._durable_seq >= self._barrier
 
     @property
@@ -231,11 +229,11 @@ class State:
 
     @property
     def _is_end_of_pair_unsaved(self) -> bool:
-        """Whether, started again from what is written, this node would wait for a pair that has no say."""
+        """Whether a restart from the written commit index would need the votes of an outdated pair."""
         return electorates(self.views.open_after(self._written.commit)) != self.electorates
 
     def send(self, peer: NodeName, message: Message, *, can_wait: bool = False) -> None:
-        """Send now, or as soon as the present term and vote are durable."""
+        """Send a message now, or as soon as the current term and vote are durable."""
         effect = Send(peer=peer, message=message, can_wait=can_wait)
         if self.is_vote_durable:
             self.effects.append(effect)
@@ -243,14 +241,15 @@ class State:
             self._withheld.append((self._seq + 1 if self._is_vote_unsaved else self._barrier, effect))
 
     def save(self, snapshot: Snapshot) -> None:
-        """Have a snapshot written, in place of the last one."""
+        """Schedule a snapshot to be written, replacing the previous snapshot."""
         self._unsaved_snapshot = snapshot
 
     def flush(self) -> None:
-        """Hand over what has to be written, ahead of the other effects so that the disk starts first.
+        """Emit a Persist for the unsaved changes, before the other effects so that the disk starts first.
 
-        Commit index and horizon are written along: the horizon must be durable no later than the entries
-        that came with it. Only the end of a pair is worth a write of its own.
+        The commit index and the horizon are included, because the horizon must be durable no later than the
+        entries that came with it. They cause a write of their own only when a change away from a pair is
+        committed.
         """
         is_vote_unsaved = self._is_vote_unsaved
         if not (is_vote_unsaved or self.log.has_unsaved or self._unsaved_snapshot is not None
@@ -267,7 +266,7 @@ class State:
         self._written, self._unsaved_snapshot = hard_state, None
 
     def persisted(self, seq: int) -> None:
-        """Note what is durable and let go what waited for it."""
+        """Record that the writes up to ``seq`` are durable, and release the messages that waited."""
         assert seq <= self._seq
         self._durable_seq = max(self._durable_seq, seq)
         self.log.saved(seq)
@@ -275,5 +274,5 @@ class State:
             self.effects.append(self._withheld.popleft()[1])
 
     def mute(self) -> None:
-        """Drop what waited for the disk: it will never be durable."""
+        """Drop the withheld messages, because their write will never be durable."""
         self._withheld.clear()

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Several payloads in one entry, so that all of them are in the log or none.
+"""Packs several payloads into one entry, so that they are committed atomically.
 
-A payload travels as it is. A batch is marked by the one byte that MessagePack never uses, hence no command
-of the model looks like one; any other payload that begins with it becomes a batch of one.
+A single payload is stored unchanged. A batch begins with the only byte that MessagePack never uses, so no
+command of the model looks like a batch. Any other payload that begins with that byte is stored as a batch of
+one.
 """
 
 from collections.abc import Sequence
@@ -14,7 +15,7 @@ _MARK: Final = b"\xc1"
 
 
 def pack(payloads: Sequence[bytes]) -> bytes:
-    """Return the payload of the entry."""
+    """Return the payload of an entry that contains ``payloads``."""
     if len(payloads) == 1 and not payloads[0].startswith(_MARK):
         return payloads[0]
     packed: bytes = msgpack.packb(tuple(payloads))
@@ -22,7 +23,7 @@ def pack(payloads: Sequence[bytes]) -> bytes:
 
 
 def unpack(payload: bytes) -> tuple[bytes, ...]:
-    """Return the payloads of an entry; one that only looks like a batch is alone."""
+    """Return the payloads of an entry. A malformed batch is returned as a single payload."""
     if not payload.startswith(_MARK):
         return (payload,)
     try:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Time and randomness: what the cores refuse to draw themselves."""
+"""The clock and the source of randomness for the pure state machines."""
 
 import secrets
 import time
@@ -8,7 +8,7 @@ from synod.base.usec import Usec
 
 
 def now() -> Usec:
-    """Return CLOCK_BOOTTIME: it goes on during suspend, so that a lease ages while the node sleeps."""
+    """Return CLOCK_BOOTTIME, which includes suspend, so that a lease ages while the node is suspended."""
     return Usec(time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1000)
 
 

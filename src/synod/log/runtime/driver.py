@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Presents any log core as an OrderedLog: turns calls into events, and effects into their results.
+"""Presents any log backend as an OrderedLog: turns calls into events, and effects into their results.
 
-The driver knows no disk, network or engine: it passes the core's I/O effects to an executor. Each caller
-waits for its result for a limited time.
+The driver does no I/O itself, and passes the backend's I/O effects to an executor. Each caller waits for its
+result for a limited time.
 
 A retry is recognised only among a member's latest WINDOW request numbers (log.protocol.dedup); an older
 number is assumed to have taken effect. The number of a refused append is therefore reused. Otherwise callers
-that keep retrying without a quorum would push requests with an open outcome out of the window.
+that keep retrying without a quorum would push requests with an unknown outcome out of the window.
 """
 
 import asyncio
@@ -77,14 +77,14 @@ class PendingRequests(Generic[KeyT, AnswerT]):
     """Pending requests of one kind, by the key that their response will carry."""
 
     def __init__(self, late: Callable[[KeyT], SynodError]) -> None:
-        """``late`` says what it means that there was no answer in time."""
+        """``late`` returns the error for a request that has timed out."""
         self._late = late
         self._open: dict[KeyT, asyncio.Future[AnswerT]] = {}
         self._due: dict[KeyT, float] = {}
-        self._alarm: asyncio.TimerHandle | None = None  # rings when the first is due, or before
+        self._alarm: asyncio.TimerHandle | None = None  # fires at or before the earliest deadline
 
     async def ask(self, key: KeyT, put: Callable[[], None], timeout_usec: Usec) -> AnswerT:
-        """Put a question and wait for its answer."""
+        """Send a request by calling ``put``, and wait for its result."""
         if key in self._open:
             raise UsageError(f"a request for {key} is already pending")
         loop = asyncio.get_running_loop()
@@ -99,31 +99,31 @@ class PendingRequests(Generic[KeyT, AnswerT]):
             del self._open[key], self._due[key]
 
     def answer(self, key: KeyT, value: AnswerT) -> None:
-        """Answer whoever waits, if anybody does."""
+        """Complete the request, if it is still pending."""
         waiting = self._open.get(key)
         if waiting is not None and not waiting.done():
             waiting.set_result(value)
 
     def refuse(self, key: KeyT, error: SynodError) -> None:
-        """Let the question fail."""
+        """Fail the request, if it is still pending."""
         waiting = self._open.get(key)
         if waiting is not None and not waiting.done():
             waiting.set_exception(error)
 
     @property
     def keys(self) -> tuple[KeyT, ...]:
-        """What is waited for."""
+        """The keys of the pending requests."""
         return tuple(self._open)
 
     def abandon(self) -> None:
-        """Answer nobody any more: it is too late for all."""
+        """Fail all pending requests as timed out."""
         for key in self.keys:
             self.refuse(key, self._late(key))
         if self._alarm is not None:
             self._alarm.cancel()
 
     def _arm(self, loop: asyncio.AbstractEventLoop, due: float) -> None:
-        """Have one alarm for all: most are answered long before, and a timer for each costs."""
+        """Set the shared timer. Most requests complete long before it, so a timer for each is wasteful."""
         if self._alarm is not None:
             self._alarm.cancel()
         self._alarm = loop.call_at(due, self._ring, loop)
@@ -153,32 +153,32 @@ class RequestNumbers:
         return self._last
 
     def give_back(self, number: int) -> None:
-        """Note that the append with a number was refused for certain."""
+        """Allow the reuse of a number whose append was definitely refused."""
         self._unused.append(number)
 
     def is_forgotten(self, number: int) -> bool:
-        """Whether the log may not know any more if an append with a number took effect."""
+        """Whether the number may have left the deduplication window, so that a retry is not recognised."""
         return number + WINDOW <= self._last
 
 
 class Executor(Protocol):
-    """Carries out what one engine's core asks of the world, and answers with events."""
+    """Executes the I/O effects of a backend, and reports the results as events."""
 
     def start(self, feed: Callable[[Event], None]) -> None:
-        """Begin; from now on the core is told what happens."""
+        """Start, and pass all events to ``feed`` from now on."""
 
     def perform(self, effect: Effect) -> None:
-        """Carry out an effect that is not meant for callers, or set it going."""
+        """Execute or begin an I/O effect."""
 
     async def stop(self) -> None:
-        """Finish what is under way, and end."""
+        """Finish the work in progress, and stop."""
 
 
 class Driver:
-    """One member's end of the log, from start() to stop(); see OrderedLog."""
+    """A member's OrderedLog, usable between start() and stop()."""
 
     def __init__(self, core: LogCore, executor: Executor, *, name: NodeName, boot: str) -> None:
-        """Prepare; ``boot`` is another one at every start, for it tells this life's requests from others."""
+        """Prepare the driver. ``boot`` must differ at every start, because it is part of request ids."""
         self._core = core
         self._executor = executor
         self._name = name
@@ -196,12 +196,12 @@ class Driver:
         self._transfers = PendingRequests[NodeName, None](_late_transfer)
 
     def start(self) -> None:
-        """Take part from now on."""
+        """Start the executor and the backend."""
         self._executor.start(self._feed)
         self._host.feed(Tick())
 
     async def stop(self) -> None:
-        """Take part no more; whoever still waits learns that the outcome is unknown."""
+        """Stop the log. Pending requests fail as if they had timed out."""
         self._host.close()
         for questions in (self._appends, self._barriers, self._changes, self._transfers):
             questions.abandon()
@@ -213,13 +213,13 @@ class Driver:
     async def append(
         self, payload: bytes, *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
-        """Put a payload into the log; see OrderedLog."""
+        """Append a payload; see OrderedLog."""
         return await self.append_batch((payload,), req=req, timeout_usec=timeout_usec)
 
     async def append_batch(
         self, payloads: Sequence[bytes], *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
-        """Put payloads into the log, all or none; see OrderedLog."""
+        """Append payloads atomically; see OrderedLog."""
         self._check_storage()
         payload = pack(payloads)
         if len(payload) > PAYLOAD_BYTES_MAX:
@@ -240,17 +240,17 @@ class Driver:
         return await self._appends.ask(req, lambda: self._feed(proposal), timeout_usec)
 
     def stream(self, after: Position = BEGINNING) -> AsyncIterator[StreamEvent]:
-        """Yield everything after a position; see OrderedLog."""
+        """Yield the events after a position; see OrderedLog."""
         return self._history.read(after)
 
     async def barrier(self, *, timeout_usec: Usec = TIMEOUT_USEC) -> Position:
-        """Wait until everything acknowledged before is delivered here; see OrderedLog."""
+        """Wait until all entries acknowledged before this call are delivered here; see OrderedLog."""
         self._check_storage()
         event = ReadIndexRequest(token=next(self._tokens))
         return await self._barriers.ask(event.token, lambda: self._feed(event), timeout_usec)
 
     def snapshot(self, at: Position, state: bytes) -> None:
-        """Replace everything up to and with ``at`` by the state that results from it."""
+        """Replace the entries up to and including ``at`` with the state that results from them."""
         if not 0 < at.index <= self._core.commit_index:
             raise UsageError(f"cannot take a snapshot at entry {at.index}: it has not been delivered")
         self._history.begin_with(Install(index=at.index, term=at.epoch, state=state))
@@ -259,22 +259,22 @@ class Driver:
     async def change(
         self, operation: Operation, node: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Configuration:
-        """Change the members by one, on the leader; see OrderedLog."""
+        """Make a single-server membership change, on the leader; see OrderedLog."""
         event = ChangeMembership(operation=operation, node=node)
         return await self._changes.ask((operation, node), lambda: self._feed(event), timeout_usec)
 
     async def transfer_leadership(self, to: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC) -> None:
-        """Let a certain voter lead, on the leader; see OrderedLog."""
+        """Transfer leadership to a voter, on the leader; see OrderedLog."""
         await self._transfers.ask(to, lambda: self._feed(TransferLeadership(to=to)), timeout_usec)
 
     @property
     def members(self) -> Configuration:
-        """Who votes and who listens, as in effect here."""
+        """The voters and learners in effect on this member."""
         return Configuration(voters=self._core.voters, learners=self._core.learners)
 
     @property
     def status(self) -> Status:
-        """How things are."""
+        """This member's current view of the log."""
         core = self._core
         return Status(role=core.role, epoch=core.term, leader=core.leader, is_quorate=core.quorate,
                       committed=core.commit_index, last=core.last_index)
@@ -284,7 +284,7 @@ class Driver:
             raise StorageError(f"the log of '{self._name}' can no longer be written; see its journal")
 
     def _feed(self, event: Event) -> None:
-        """Let the core digest an event together with whatever comes in the same turn of the loop."""
+        """Queue an event, to be handled together with the others of this iteration of the event loop."""
         if not self._news:
             asyncio.get_running_loop().call_soon(self._digest)
         self._news.append(event)
@@ -293,7 +293,7 @@ class Driver:
         news, self._news = self._news, []
         self._host.feed(news[0] if len(news) == 1 else Several(events=tuple(news)))
 
-    # What the core says
+    # Effects of the backend
 
     def _perform(self, effect: Effect) -> None:
         match effect:
@@ -344,7 +344,7 @@ class Driver:
         return BusyError(reason)
 
     def _changed(self, members: Configuration) -> None:
-        """Answer those whose change is in effect; it does not matter who made it."""
+        """Complete the pending changes that are now in effect, whichever request caused them."""
         for operation, node in self._changes.keys:
             if _is_in_effect(operation, node, members):
                 self._changes.answer((operation, node), members)

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The embedded engine: Raft, with a write-ahead log of its own and TLS streams between the members.
+"""The embedded backend on its own: Raft with a write-ahead log and TLS streams between the members.
 
-Who may connect is said by ``set_peers``, not by the log: the certificates' fingerprints are its caller's to
-know. The agent has the same core, writer and streams, but with its own messages among those of the log.
+``set_peers``, not the log, determines which nodes may connect, because only the caller knows the
+fingerprints of their certificates. The agent uses the same Raft, writer and streams, but also sends its own
+messages over those streams.
 """
 
 import asyncio
@@ -39,7 +40,7 @@ from synod.net.settings import StreamSettings
 from synod.net.streams import PeerAddress, StreamPool
 
 MESSAGE_KIND: Final = 1
-"""Frame kind of the log's messages, as between agents."""
+"""The frame kind of the log's messages, the same as between agents."""
 
 _logger = logging.getLogger(__name__)
 
@@ -50,11 +51,11 @@ class Peer:
 
     address: PeerAddress
     fingerprint: str
-    """Of its certificate."""
+    """The fingerprint of its certificate."""
 
 
 class RaftExecutor:
-    """Disk and streams of one member."""
+    """The disk and the streams of a member."""
 
     def __init__(
         self,
@@ -64,7 +65,7 @@ class RaftExecutor:
         listen: PeerAddress,
         settings: StreamSettings | None = None,
     ) -> None:
-        """Read the log; raise StorageError when it is absent, damaged, or somebody else's."""
+        """Open the log. Raise StorageError if it is missing, damaged, or belongs to another node."""
         owner = Identity(cluster=cluster, node=identity.node)
         self._writer = LogWriter(directory, owner, persisted=self._persisted, saved=self._saved,
                                  failed=self._failed)
@@ -79,17 +80,17 @@ class RaftExecutor:
         self._feed: Callable[[Event], None]
 
     def set_peers(self, peers: Mapping[NodeName, Peer]) -> None:
-        """Keep streams to exactly these, and let nobody else in."""
+        """Keep streams to exactly these peers, and refuse all others."""
         self._peers = peers
         self.pool.set_peers({name: peer.address for name, peer in peers.items()})
 
     def start(self, feed: Callable[[Event], None]) -> None:
-        """Tell the core what happens from now on; raise SynodError when the port is taken."""
+        """Listen, and pass events to ``feed``. Raise SynodError if the port is in use."""
         self._feed = feed
         self.pool.start(self._listen.host, self._listen.port)
 
     def perform(self, effect: Effect) -> None:
-        """Write, or send."""
+        """Execute a Persist or a Send."""
         match effect:
             case Persist():
                 self._writer.put(effect)
@@ -101,13 +102,16 @@ class RaftExecutor:
                 self._transmit(peer, message)
 
     def _hold(self, peer: NodeName, message: Message) -> None:
-        """Let callers who have just been answered ask again before the mere news of a commit is sent.
+        """Delay a message that only carries the commit index, so that callers can propose again first.
 
-        What they propose takes it along, which halves the messages of a caller that waits each time.
+        The next AppendEntries then carries the commit index. This halves the number of messages for a caller
+        that waits for each commit.
         """
         if not self._held:
             loop = asyncio.get_running_loop()
-            loop.call_soon(loop.call_soon, self._release)  # in one turn they ask, in the next it is digested
+            # Callers propose in the next iteration of the loop, and Raft handles that in the iteration
+            # after.
+            loop.call_soon(loop.call_soon, self._release)
         self._held[peer] = message
 
     def _release(self) -> None:
@@ -116,12 +120,12 @@ class RaftExecutor:
             self._transmit(peer, message)
 
     def _transmit(self, peer: NodeName, message: Message) -> None:
-        if message != self._encoded[0]:  # peers that are in step are sent the same, one after the other
+        if message != self._encoded[0]:  # up-to-date peers get the same message in turn: encode it once
             self._encoded = message, encode_message(message)
         self.pool.send(peer, MESSAGE_KIND, self._encoded[1])
 
     async def stop(self) -> None:
-        """Write and send what is queued, then close everything."""
+        """Finish the queued writes and messages, then close the log and the streams."""
         await self._writer.close()
         self._release()
         await self.pool.stop()
@@ -140,13 +144,13 @@ class RaftExecutor:
         peer = self._peers.get(name)
         return peer is not None and peer.fingerprint == fingerprint
 
-    # What the pool tells
+    # Callbacks of the stream pool
 
     def on_connected(self, peer: NodeName) -> None:
-        """Do nothing: the core finds out by what it hears."""
+        """Do nothing: Raft notices the peer by its messages."""
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
-        """Pass on what can be read; a newer peer may say more than this program understands."""
+        """Pass a message to Raft. Ignore it if it cannot be decoded, because the peer may be newer."""
         try:
             message = decode_message(data)
         except MalformedError as error:
@@ -156,25 +160,26 @@ class RaftExecutor:
             self._feed(Receive(peer=peer, message=message))
 
     def on_doubted(self, peer: NodeName) -> None:
-        """Pass on."""
+        """Report PeerDoubted to Raft."""
         self._feed(PeerDoubted(peer=peer))
 
     def on_lost(self, peer: NodeName, reason: str) -> None:
-        """Pass on."""
+        """Report PeerLost to Raft."""
         _logger.info("Stream to '%s' lost: %s", peer, reason)
         self._feed(PeerLost(peer=peer))
 
     def on_refused(self, address: str, reason: str) -> None:
-        """Log who was turned away."""
+        """Log a refused connection."""
         _logger.warning("Refused a connection from %s: %s", address, reason)
 
 
 def open_log(
     executor: RaftExecutor, founders: tuple[NodeName, ...], timing: Timing | None = None
 ) -> Driver:
-    """Return this member's end of the log, still to be started.
+    """Return this member's log, which the caller must start.
 
-    ``founders`` are the first members, the same at every start; nobody on a node that is added later.
+    ``founders`` are the initial voters, and must be the same at every start. They are empty on a node that
+    is added later.
     """
     name = executor.pool.node
     core = Raft(name=name, entropy=SystemEntropy(), timing=timing, durable=executor.durable,

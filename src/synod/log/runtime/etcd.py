@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The engine that leaves the order to an etcd: what its core asks is carried there.
+"""The etcd backend on its own: connects EtcdLog to etcd's JSON gateway.
 
-The agent has the same core and gateway, between its own messages (synod.agent.member.log_backend).
+The agent uses the same backend and gateway (synod.agent.member.log_backend).
 """
 
 import secrets
@@ -19,29 +19,29 @@ from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 
 
 class EtcdExecutor:
-    """One member's way to etcd."""
+    """A member's connection to etcd."""
 
     def __init__(self, endpoints: Sequence[Endpoint], tls: ssl.SSLContext | None) -> None:
-        """Ask one of ``endpoints``, in clear if ``tls`` is None."""
+        """Prepare to use ``endpoints``, without encryption if ``tls`` is None."""
         self._endpoints: Final = endpoints
         self._tls: Final = tls
         self._gateway: Gateway
 
     def start(self, feed: Callable[[Event], None]) -> None:
-        """Tell the core what etcd answers from now on."""
+        """Pass etcd's responses to ``feed`` from now on."""
         self._gateway = Gateway(self._endpoints, self._tls, feed)
 
     def perform(self, effect: Effect) -> None:
-        """Ask."""
+        """Send the request of an Ask."""
         if isinstance(effect, Ask):
             self._gateway.ask(effect)
 
     async def stop(self) -> None:
-        """Hang up."""
+        """Close the connections."""
         await self._gateway.stop()
 
 
 def open_log(executor: EtcdExecutor, name: NodeName, prefix: str, *, is_new: bool) -> Driver:
-    """Return a member's end of the log below ``prefix``, still to be started; ``is_new`` as in EtcdLog."""
+    """Return a member's log below ``prefix``, which the caller must start. See EtcdLog for ``is_new``."""
     core = EtcdLog(name=name, prefix=prefix, entropy=SystemEntropy(), is_new=is_new)
     return Driver(core, executor, name=name, boot=secrets.token_hex(8))

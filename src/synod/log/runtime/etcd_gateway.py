@@ -1,14 +1,20 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The JSON gateway of an etcd: carries questions there, and says of each what became of it.
+"""The client for etcd's JSON gateway: sends requests, and reports the outcome of each.
 
-Decides which member is asked, and whether an outcome is definite. Refuses to know what is asked. One member
-is asked for as long as it answers, else the next one, and then nothing is expected of the first any more, no
-news of a watch either: a machine without power closes no connection. Nor does it refuse one, so the next is
-tried beside a member that takes its time. A question that was sent and not
-answered has an unknown outcome, also if the next member would answer: only the asker knows whether to repeat
-it. What goes over a connection that was used before may find it closed; it is sent once more, for every
-question to etcd of ours may be repeated. So is all that is open when an answer shows that etcd has a new
-leader: a member says nothing of the writes that it has passed on to the lost one.
+The client selects the etcd member and decides whether an outcome is definite. It does not interpret
+requests.
+
+It uses one member for as long as that member responds. Then it moves to the next, and closes all connections
+to the first, including a watch, because a machine without power closes no connection. Such a machine does
+not refuse connections either, so the next member is tried in parallel when a connection is slow.
+
+A request that was sent and got no response has an unknown outcome. It is not sent to the next member,
+because only the caller knows whether to repeat it. There are two exceptions, which are safe because all of
+Synod's requests to etcd are repeatable:
+
+- A request is sent again if a reused connection turns out to be closed.
+- All pending requests are sent again when a response shows that etcd has a new leader, because a member
+  never responds to the writes that it forwarded to the lost leader.
 """
 
 import asyncio
@@ -30,30 +36,34 @@ from synod.net.settings import USER_TIMEOUT_USEC
 from synod.net.sockets import connect, explain
 
 ANSWER_BYTES_MAX: Final = 64 << 20
-"""Largest answer that is read: several times a full page of the largest entries."""
+"""The largest response that is read: several times a full page of the largest entries."""
 
 CONNECT_USEC: Final = Usec(1 * USEC_PER_SEC)
-"""Room for a connection, and as much for its handshake, on a busy machine."""
+"""The timeout for connecting, and again for the TLS handshake. It allows for a busy machine."""
 
 COMPANY_USEC: Final = Usec(150 * USEC_PER_MSEC)
-"""After so long the next member is tried as well, and the first that answers is asked from then on. Kernels
-answer a caller at once, however busy their machines are.
+"""The delay after which the next member is tried in parallel. The first to connect is used from then on.
+
+It can be short because a kernel accepts a connection immediately, however busy the machine is.
 """
 
 SILENT_USEC: Final = Usec(3 * USEC_PER_SEC)
-"""For so long a member that did not answer at all is asked last: an election of etcd's, in which the others
-answer with errors. No longer, for it may be back, and who answers with errors may be cut off for good.
+"""How long a member that did not respond at all is tried last.
+
+This covers an election in etcd, during which the other members return errors. It is no longer because the
+member may be back, and a member that returns errors may be partitioned permanently.
 """
 
 FIELDS: Final = {"Content-Type": "application/json", "Grpc-Metadata-hasleader": "true"}
-"""The second lets a member that is cut off from the others say so, also on a watch, instead of waiting."""
+"""HTTP headers. The second makes a member without a leader return an error, even on a watch, and not wait.
+"""
 
 WATCH: Final = "watch"
 IDLE_MAX: Final = 4
-"""Connections that are kept for the next questions: rarely more are under way."""
+"""The most idle connections that are kept. More requests are rarely pending at the same time."""
 
 _DEFINITE: Final = frozenset((3, 5, 6, 7, 8, 9, 11, 12, 16))
-"""Status codes of gRPC with which etcd has done nothing: the question is at fault, or etcd is full."""
+"""The gRPC status codes which mean that etcd did nothing: the request is invalid, or etcd is full."""
 
 _TERM: Final = re.compile("[0-9]{1,20}")
 _ResultT = TypeVar("_ResultT")
@@ -61,23 +71,23 @@ _logger = logging.getLogger(__name__)
 
 
 class Endpoint(NamedTuple):
-    """Where one member of etcd listens for clients."""
+    """The client address of an etcd member."""
 
     host: str
     port: int
 
 
 class _NobodyError(Exception):
-    """No member could be reached: nothing was asked."""
+    """No member could be reached."""
 
 
 class Gateway:
-    """All that one node says to its etcd."""
+    """A node's client for etcd."""
 
     def __init__(
         self, endpoints: Sequence[Endpoint], tls: ssl.SSLContext | None, answered: Callable[[Answered], None]
     ) -> None:
-        """Ask one of ``endpoints``, in clear if ``tls`` is None; nothing is connected yet."""
+        """Prepare to use ``endpoints``, without encryption if ``tls`` is None. Does not connect yet."""
         self._endpoints = list(endpoints)
         self._tls = tls
         self._answered = answered
@@ -85,15 +95,15 @@ class Gateway:
         self._open: dict[HttpConnection, Endpoint] = {}
         self._asking: set[HttpConnection] = set()
         self._term = 0
-        """Of etcd's own leader, by the newest answer."""
+        """The Raft term of etcd itself, from the latest response."""
         self._tasks: set[asyncio.Task[Any]] = set()
         self._watching: asyncio.Task[None] | None = None
         self._problems: dict[Endpoint, str] = {}
         self._silent: dict[Endpoint, float] = {}
-        """Until when, by the loop's clock, a member is asked last: to ask it may cost a second."""
+        """The loop time until which each member is tried last, because trying it may cost a second."""
 
     def ask(self, effect: Ask) -> None:
-        """Send a question; Answered follows in any case."""
+        """Send a request. Answered follows in any case."""
         if effect.path != WATCH:
             self._spawn(self._ask(effect))
             return
@@ -108,7 +118,7 @@ class Gateway:
         return task
 
     async def stop(self) -> None:
-        """Hang up; what is under way is not answered any more."""
+        """Close all connections. Pending requests get no Answered."""
         tasks = list(self._tasks)
         for task in tasks:
             task.cancel()
@@ -119,7 +129,7 @@ class Gateway:
     def _say(self, effect: Ask, status: Outcome, body: Mapping[str, object]) -> None:
         self._answered(Answered(call=effect.call, status=status, body=body))
 
-    # Questions with one answer
+    # Requests with a single response
 
     async def _ask(self, effect: Ask) -> None:
         endpoint, sent = self._endpoints[0], 0
@@ -143,9 +153,9 @@ class Gateway:
             self._avoid(endpoint, reason)
             return self._say(effect, Outcome.UNKNOWN if sent else Outcome.REFUSED, {"message": reason})
         status, body = _judge(response)
-        if status is Outcome.UNKNOWN:  # perhaps it is this member that is cut off from the others
+        if status is Outcome.UNKNOWN:  # this member may be partitioned from the others
             self._avoid(endpoint, str(body["message"]), is_silent=False)
-        elif status is Outcome.REFUSED and sent > 1:  # an earlier copy may have been done
+        elif status is Outcome.REFUSED and sent > 1:  # an earlier copy may have been executed
             status = Outcome.UNKNOWN
         self._keep(connection)
         self._note_term(body)
@@ -154,7 +164,7 @@ class Gateway:
     async def _send(
         self, connection: HttpConnection, path: str, question: bytes, *, is_fresh: bool
     ) -> Response | None:
-        """Return the answer, or None when the question is to be sent once more."""
+        """Return the response, or None if the request must be sent again."""
         self._asking.add(connection)
         try:
             return await connection.ask(f"/v3/{path}", question)
@@ -167,7 +177,7 @@ class Gateway:
             self._asking.discard(connection)
 
     def _note_term(self, body: Mapping[str, object]) -> None:
-        """Call back the open questions if etcd has elected since its last answer."""
+        """Make the pending requests retry, by closing their connections, if etcd's term has increased."""
         header = body.get("header")
         said = str(header.get("raft_term")) if isinstance(header, dict) else ""
         if not _TERM.fullmatch(said):
@@ -177,7 +187,7 @@ class Gateway:
             self._close(self._asking.pop())
 
     def _keep(self, connection: HttpConnection | None) -> None:
-        """Keep a connection for the next question, if it goes to the member that is asked now."""
+        """Keep a connection for the next request if it leads to the current member, or close it."""
         is_of_use = connection is not None and connection.is_reusable and len(self._idle) < IDLE_MAX
         if connection is not None and is_of_use and self._open.get(connection) == self._endpoints[0]:
             self._idle.append(connection)
@@ -213,7 +223,7 @@ class Gateway:
     # Members
 
     async def _connect_surely(self) -> HttpConnection:
-        """Connect; should the asker not wait for it, whoever asks next has the connection."""
+        """Connect. If the caller is cancelled, keep the connection for the next request."""
         task = self._spawn(self._connect())
         try:
             return await asyncio.shield(task)
@@ -226,7 +236,7 @@ class Gateway:
             self._keep(task.result())
 
     async def _connect(self) -> HttpConnection:
-        """Connect to the first member that can be reached, and stay with it."""
+        """Connect to the first reachable member, and keep using that member."""
         for _ in range(len(self._endpoints)):
             endpoint, line = await self._reach()
             try:
@@ -244,7 +254,7 @@ class Gateway:
         raise _NobodyError
 
     async def _reach(self) -> tuple[Endpoint, socket.socket]:
-        """Return the member whose kernel answers first, if the one that is asked now does not do so soon."""
+        """Connect by TCP to the current member, or to a later member whose kernel responds sooner."""
         untried, waiting = list(self._endpoints), dict[asyncio.Task[socket.socket], Endpoint]()
         try:
             while untried or waiting:
@@ -270,7 +280,7 @@ class Gateway:
         raise _NobodyError
 
     def _avoid(self, endpoint: Endpoint, reason: str, *, is_silent: bool = True) -> None:
-        """Ask the next member from now on, the silent ones last; say once what is wrong with this one."""
+        """Prefer other members from now on, with silent members last. Log each new reason once."""
         if self._problems.get(endpoint) != reason:
             self._problems[endpoint] = reason
             _logger.warning("etcd at %s port %d: %s", *endpoint, reason)
@@ -284,7 +294,7 @@ class Gateway:
             self._hang_up(endpoint)
 
     def _hang_up(self, endpoint: Endpoint) -> None:
-        """Close all connections to a member; whoever waits for an answer there notices it."""
+        """Close all connections to a member, which fails the requests that wait on them."""
         for connection in [one for one, end in self._open.items() if end == endpoint]:
             self._close(connection)
 
@@ -314,7 +324,7 @@ def _explain(error: BaseException) -> str:
 
 
 def _judge(response: Response) -> tuple[Outcome, Mapping[str, object]]:
-    """Say what an answer means for the question; an error that is none of etcd's leaves it open."""
+    """Return the outcome and the body of a response. An error that is not etcd's has an unknown outcome."""
     try:
         body = json.loads(response.body)
     except ValueError:

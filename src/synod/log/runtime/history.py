@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What this member has delivered since the last snapshot, for readers that each go at their own pace.
+"""The events delivered since the last snapshot, for readers that each proceed at their own pace.
 
-There is one list for all of them, hence a slow reader costs nothing. One that is overtaken by a snapshot is
-given the snapshot instead of what it has missed.
+All readers share one list, so a slow reader costs no memory. A reader that falls behind a snapshot gets the
+snapshot instead of the entries that it has missed.
 """
 
 import asyncio
@@ -19,19 +19,19 @@ Row = Committed | ViewChange | QuorumLost | QuorumRegained
 
 
 class History:
-    """The part of the one order that is still known entry by entry."""
+    """The part of the log that is still available as single entries."""
 
     def __init__(self) -> None:
         self._base: Install | None = None
         self._rows: list[Row] = []
-        self._indices: list[Index] = []  # of each row; news of the quorum has that of the row before
-        self._dropped = 0  # rows that were there before the first
+        self._indices: list[Index] = []  # index of each row; a quorum event has the previous row's index
+        self._dropped = 0  # number of rows that snapshots have replaced
         self._quorum: QuorumLost | QuorumRegained = QuorumLost()
         self._readers: list[asyncio.Future[None]] = []
         self._is_closed = False
 
     def add(self, row: Row) -> None:
-        """Add what was delivered next."""
+        """Append the next delivered event."""
         match row:
             case Committed() | ViewChange():
                 self._indices.append(row.index)
@@ -44,7 +44,7 @@ class History:
         self._wake()
 
     def begin_with(self, base: Install) -> None:
-        """Let a snapshot take the place of everything up to its index."""
+        """Replace the rows up to the snapshot's index with the snapshot."""
         count = bisect_left(self._indices, base.index + 1)
         del self._rows[:count]
         del self._indices[:count]
@@ -53,7 +53,7 @@ class History:
         self._wake()
 
     def close(self) -> None:
-        """End all readers once they have read what there is."""
+        """End each reader once it has read all rows."""
         self._is_closed = True
         self._wake()
 
@@ -62,7 +62,7 @@ class History:
         return self._base.index if self._base is not None else Index(0)
 
     async def read(self, after: Position) -> AsyncIterator[Event]:
-        """Yield what comes after a position, until the end."""
+        """Yield the events after a position, until close() is called."""
         while True:
             if self._base is not None and self._lacks_base(after):
                 after = Position(self._base.index, 0, self._base.term)
@@ -79,7 +79,7 @@ class History:
                 row = self._rows[number - self._dropped]
                 number += 1
                 if isinstance(row, QuorumLost | QuorumRegained):
-                    if number > news:  # else this reader has begun with how it came out
+                    if number > news:  # skip older quorum events: the reader began with the current state
                         yield row
                     continue
                 for position, event in _events(row):
@@ -88,7 +88,7 @@ class History:
                         yield event
 
     def _is_overtaken(self, after: Position, number: int) -> bool:
-        """Whether a snapshot took the place of the next row, or came instead of rows not seen here."""
+        """Whether a snapshot has replaced the next row, or is ahead of the reader's position."""
         return number < self._dropped or self._lacks_base(after)
 
     def _lacks_base(self, after: Position) -> bool:

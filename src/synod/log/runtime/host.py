@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The host of one machine without I/O: feed events, carry out effects in order, keep one timer.
+"""Drives a pure state machine: passes it events, executes its effects in order, and keeps its timer.
 
-Everything slow is answered by an event, so that the loop never waits: writes go to a thread, jobs and
-streams to tasks. An event that arrives while effects are carried out waits its turn.
+Slow effects report their results as events, so the event loop never blocks: writes go to a thread, and jobs
+and streams go to tasks. An event that arrives while effects are being executed is queued.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from synod.base.usec import USEC_PER_SEC, Usec
 from synod.log.runtime.clock import now
 
 TICK_SEC_MIN: Final = 0.001
-"""A deadline that is already due is met in the next turn of the loop, not in this one."""
+"""The shortest timer, so that an expired deadline is handled in a later iteration of the loop."""
 
 EventT = TypeVar("EventT")
 EffectT = TypeVar("EffectT")
@@ -37,7 +37,7 @@ class Host(Generic[EventT, EffectT]):
         self._is_closed = False
 
     def feed(self, event: EventT) -> None:
-        """Let the machine digest an event, after those that came before."""
+        """Pass an event to the machine, after any events that are already queued."""
         if self._is_closed:
             return
         self._events.append(event)
@@ -53,13 +53,13 @@ class Host(Generic[EventT, EffectT]):
         self._arm()
 
     def close(self) -> None:
-        """Feed nothing any more."""
+        """Cancel the timer, and ignore all further events."""
         self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()
 
     def _arm(self) -> None:
-        """Have the timer ring at the deadline, or before: deadlines mostly move away, and a timer costs."""
+        """Set the timer to the deadline. Keep an earlier timer: deadlines mostly move later."""
         deadline = self._machine.deadline
         if deadline is None or self._is_closed:
             return

@@ -16,21 +16,21 @@ from typing import Final, Self
 import h11
 
 LINE_BYTES_MAX: Final = 64 << 10
-"""Largest head of an answer, and largest line between chunks."""
+"""The largest response header, and the largest line between chunks."""
 
 _READ_BYTES: Final = 64 << 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Response:
-    """An answer as a whole."""
+    """A complete response, or a line of a streamed response."""
 
     status: int
     body: bytes
 
 
 class HttpConnection:
-    """Ask, read the answer to its end, ask again."""
+    """A connection that can be reused once a response has been read completely."""
 
     def __init__(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, fields: Mapping[str, str],
@@ -42,16 +42,17 @@ class HttpConnection:
         self._http = h11.Connection(h11.CLIENT, max_incomplete_event_size=LINE_BYTES_MAX)
         self._bytes_max = bytes_max
         self.is_reusable = True
-        """Whether another question may follow."""
+        """Whether another request may be sent."""
 
     @classmethod
     async def open(
         cls, connection: socket.socket, host: str, port: int, tls: ssl.SSLContext | None, *,
         fields: Mapping[str, str], bytes_max: int,
     ) -> Self:  # fmt: skip
-        """Talk over a connected socket; raise OSError. Has no end of its own: the caller limits the time.
+        """Use a connected socket, after a TLS handshake if ``tls`` is given. Raise OSError on failure.
 
-        ``fields`` go with every question; ``bytes_max`` limits one answer, or one line of an endless one.
+        The caller must limit the time. ``fields`` are headers for every request. ``bytes_max`` limits a
+        response, or a line of a streamed response.
         """
         reader, writer = await asyncio.open_connection(
             sock=connection, ssl=tls, server_hostname=host if tls is not None else None, limit=LINE_BYTES_MAX
@@ -60,12 +61,12 @@ class HttpConnection:
         return cls(reader, writer, {"Host": place, **fields}, bytes_max)
 
     def close(self) -> None:
-        """Hang up at once."""
+        """Abort the connection."""
         self.is_reusable = False
         self._writer.transport.abort()
 
     async def ask(self, path: str, body: bytes) -> Response:
-        """Post a question and return the answer."""
+        """Send a POST request and return the response."""
         with self._broken():
             status, whole = await self._begin(path, body), bytearray()
             async for chunk in self._chunks():
@@ -78,7 +79,7 @@ class HttpConnection:
             return Response(status=status, body=bytes(whole))
 
     async def stream(self, path: str, body: bytes) -> AsyncGenerator[Response, None]:
-        """Post a question and yield each line of the answer as it comes."""
+        """Send a POST request, and yield each line of the response as it arrives."""
         with self._broken():
             status, rest = await self._begin(path, body), b""
             async for chunk in self._chunks():
@@ -90,7 +91,7 @@ class HttpConnection:
 
     @contextlib.contextmanager
     def _broken(self) -> Iterator[None]:
-        """Tell of everything that is wrong with an answer in the same way."""
+        """Convert h11's protocol errors to OSError, and mark the connection as not reusable."""
         self.is_reusable = False
         try:
             yield
@@ -111,7 +112,7 @@ class HttpConnection:
         return event.status_code
 
     async def _chunks(self) -> AsyncIterator[bytes]:
-        """Yield the body piece by piece."""
+        """Yield the body in chunks."""
         while isinstance(event := await self._next_event(), h11.Data):
             yield event.data
 

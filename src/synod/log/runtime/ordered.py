@@ -1,21 +1,24 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The ordered log as its callers see it, whichever engine orders it.
+"""The asyncio API of the ordered log, which is the same for all backends.
 
-Every engine gives these guarantees; tests/log/runtime holds it to them.
+Every backend gives these guarantees, and tests/log/runtime checks them:
 
-G1   One order: what the members deliver are prefixes of one sequence.
-G2   No gap and no repetition: positions grow, and a stream resumed after a position goes on with the next.
-G3   What ``append`` has returned for is on the disks of a majority.
-G4   FIFO: of two appends of one caller that succeed at once, the one called first comes first.
-G5   Exactly once: a payload takes effect once, however often it is appended under the same ReqId.
-G6   A change of members has its place in the stream, the same on every member. Where a service keeps the log
-     no member votes, and a change is refused.
-G7   Without a quorum nothing new is delivered, and no append or barrier succeeds. QuorumLost in the stream
-     tells it, within the time after which others may take over.
-G8   Epochs never decrease: a later leader's entries have a higher one, so it may serve as fencing token.
-G9   Nothing queues without limit: what cannot be taken is refused at once. The log itself grows until its
-     user takes a snapshot.
-G10  A barrier's position is at or after that of every append that had returned, anywhere, when it was asked.
+- G1, total order: all members deliver prefixes of the same sequence.
+- G2, no gaps or repetitions: positions increase, and a stream that resumes after a position continues with
+  the next position.
+- G3, durability: when ``append`` returns, the payload is on the disks of a majority.
+- G4, FIFO: if two appends of a caller succeed without a retry, they are in the order of the calls.
+- G5, exactly once: a payload takes effect once, however often it is appended with the same ReqId.
+- G6, ordered membership: a change has the same position in the stream on every member. If an external
+  service keeps the log, no member votes, and changes are refused.
+- G7, quorum: without a quorum nothing new is delivered, and no append or barrier succeeds. The stream
+  reports QuorumLost before other members may take over.
+- G8, epochs never decrease: a later leader's entries have a higher epoch, which can serve as a fencing
+  token.
+- G9, bounded queues: a request that cannot be accepted is refused immediately. The log itself grows until
+  the caller takes a snapshot.
+- G10, barriers: a barrier's position is at or after that of every append that had returned, on any member,
+  when the barrier was requested.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -31,26 +34,26 @@ from synod.log.protocol.entries import ReqId
 from synod.log.protocol.membership import Configuration, Operation
 
 TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
-"""How long a caller waits who does not say: a leader is lost and another elected in a fraction of it."""
+"""The default timeout of a request. Replacing a lost leader takes a fraction of this time."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Position:
-    """A place in the one order; compares as such."""
+    """A position in the log. Positions compare in log order."""
 
     index: Index
     slot: int
-    """Counts the payloads that were appended together, from 0."""
+    """The number of the payload within its batch, from 0."""
     epoch: Term
 
 
 BEGINNING: Final = Position(Index(0), 0, Term(0))
-"""Before everything."""
+"""The position before the first entry."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """The next payload of the one order."""
+    """A committed payload with its position."""
 
     position: Position
     req: ReqId
@@ -58,36 +61,36 @@ class Entry:
 
 
 Event = Entry | ViewChange | Install | QuorumLost | QuorumRegained
-"""What a stream yields. Install replaces all that was delivered: go on after its index."""
+"""An event of a stream. Install replaces all earlier events, and the stream continues after its index."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """One member's view of the log at this moment."""
+    """A member's current view of the log."""
 
     role: Role
     epoch: Term
     leader: NodeName | None
     is_quorate: bool
     committed: Index
-    """Everything up to here was delivered here."""
+    """The index up to which this member has delivered entries."""
     last: Index
-    """Newest entry that this member holds, committed or not."""
+    """The index of this member's newest entry, committed or not."""
 
 
 class TooLargeError(RefusedError):
-    """Definite: no entry may be that large."""
+    """The entry exceeds the size limit. The outcome is definite."""
 
 
 class BusyError(RefusedError):
-    """Definite: too much is under way, or leadership is changing hands; try again a little later."""
+    """Too many requests are pending, or leadership is changing. The outcome is definite; retry later."""
 
 
 class OutcomeUnknownError(IndefiniteError):
-    """The payload may be in the log or come into it; appending it again with the same ``req`` is safe.
+    """The payload may be committed, now or later. A retry with the same ``req`` is safe.
 
-    That has to be before this member's next 1,024 appends: later nobody can tell any more, which is this
-    error again.
+    The retry must come before this member's next 1,024 appends. After that, the log cannot recognise it, and
+    the retry raises this error again.
     """
 
     exit_status: ClassVar[ExitStatus] = ExitStatus.OUTCOME_UNKNOWN
@@ -98,57 +101,58 @@ class OutcomeUnknownError(IndefiniteError):
 
 
 class OrderedLog(Protocol):
-    """One member's end of the log.
+    """A member's interface to the log.
 
-    Whatever waits does so for ``timeout_usec`` at the most. Errors besides those named, both definite:
-    NotQuorateError when no leader with a majority is known, StorageError once this member's disk has failed.
+    Each call waits for at most ``timeout_usec``. Besides the errors listed with each method, there are two
+    definite errors: NotQuorateError if no leader with a majority is known, and StorageError once this
+    member's disk has failed.
     """
 
     async def append(
         self, payload: bytes, *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
-        """Put a payload into the log; return its place once it is committed.
+        """Append a payload, and return its position once it is committed.
 
-        A retry names the ``req`` of the error; it may return a place behind that at which the payload took
-        effect. Raises TooLargeError, BusyError, OutcomeUnknownError.
+        To retry, pass the ``req`` of the OutcomeUnknownError. A retry may return a later position than the
+        position at which the payload took effect. Raises TooLargeError, BusyError or OutcomeUnknownError.
         """
 
     async def append_batch(
         self, payloads: Sequence[bytes], *, req: ReqId | None = None, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Position:
-        """Put payloads into the log, all or none, with nothing between them; return the last one's place.
+        """Append payloads atomically and consecutively, and return the position of the last.
 
-        Together they may be as large as one; errors as for append().
+        The size limit applies to all payloads together. Raises the same errors as append().
         """
 
     def stream(self, after: Position = BEGINNING) -> AsyncIterator[Event]:
-        """Yield everything after a position, as it comes, for ever.
+        """Yield the events after a position as they arrive, until this member stops.
 
-        Begins with whether there is a quorum now. Install comes before that where the log was compacted
-        beyond ``after``, and later when the reader has fallen behind that far. Ends when this member stops.
+        The stream begins with the current state of the quorum. Install precedes that if the log was
+        compacted beyond ``after``, and comes later if the reader falls behind a snapshot.
         """
 
     async def barrier(self, *, timeout_usec: Usec = TIMEOUT_USEC) -> Position:
-        """Wait until everything that was acknowledged anywhere before this call is delivered here."""
+        """Wait until this member has delivered all entries acknowledged anywhere before this call."""
 
     def snapshot(self, at: Position, state: bytes) -> None:
-        """Replace everything up to and with ``at`` by the state that results from it."""
+        """Replace the entries up to and including ``at`` with the state that results from them."""
 
     @property
     def members(self) -> Configuration:
-        """Who votes and who listens, as in effect here."""
+        """The voters and learners in effect on this member."""
 
     async def change(
         self, operation: Operation, node: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC
     ) -> Configuration:
-        """Change the members by one, on the leader; return who they are then. Raises RefusedError.
+        """Make a single-server membership change, on the leader, and return the new configuration.
 
-        IndefiniteError: the change may still come.
+        Raises RefusedError if nothing changed, and IndefiniteError if the change may still be committed.
         """
 
     async def transfer_leadership(self, to: NodeName, *, timeout_usec: Usec = TIMEOUT_USEC) -> None:
-        """Let a certain voter lead, on the leader; raise RefusedError when leadership stays here."""
+        """Transfer leadership to a voter, on the leader. Raise RefusedError if that is rejected."""
 
     @property
     def status(self) -> Status:
-        """How things are."""
+        """This member's current view of the log."""

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A node's write-ahead log behind a thread: the loop goes on while the disk works.
+"""Writes a node's write-ahead log in a thread, so that the event loop does not wait for the disk.
 
-Writes that come while one is under way are made durable together by the next one (group commit): the thread
-takes whatever waits from a queue. A snapshot may be large, so another one writes it, and votes and entries
-do not wait for it; when it is durable the log begins anew after it. After a failure nothing is written any
-more; that is told once.
+Writes that arrive during a sync are queued, and the next sync makes them durable together (group commit). A
+snapshot may be large, so a second thread writes it, and votes and entries do not wait for it. When the
+snapshot is durable, the log is rewritten to begin after it. The first failure is reported once, and nothing
+more is written.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from synod.log.wal.wal import FILE, Wal, create
 
 
 def create_log(directory: Path, identity: Identity) -> None:
-    """Make the empty log of a new member; raise StorageError."""
+    """Create the empty log of a new member. Raise StorageError on failure."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     create(directory / FILE, identity)
 
@@ -43,10 +43,11 @@ class LogWriter:
         saved: Callable[[Index], None],
         failed: Callable[[int, str], None],
     ) -> None:
-        """Read the log, in a running loop; raise StorageError when it is absent, damaged, or another's.
+        """Open the log. This needs a running event loop.
 
-        ``persisted`` is told the last write that has become durable, ``saved`` up to where a snapshot
-        reaches that has, and ``failed`` the write that has not, and why.
+        ``persisted`` is called with the ``seq`` of the last durable write, ``saved`` with the index of a
+        durable snapshot, and ``failed`` with the ``seq`` of a failed write and the reason. Raises
+        StorageError if the log is missing, damaged, or belongs to another node.
         """
         self._path = directory / FILE
         self._identity = identity
@@ -59,22 +60,22 @@ class LogWriter:
         self._snapshots: list[Persist] = []
         self._has_failed = False
         self._saving: asyncio.Task[None] | None = None
-        self._lock = Lock()  # for the log, which takes one writer at a time
+        self._lock = Lock()  # the Wal allows only one writer at a time
         self._thread = Thread(target=self._work, name="log", daemon=True)
         self._thread.start()
         self._second_thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="snapshot")
 
     @property
     def durable(self) -> Durable:
-        """What the log holds; to be asked before the first write."""
+        """The contents of the log. Read this before the first write."""
         return self._wal.durable
 
     def put(self, effect: Persist) -> None:
-        """Queue a write; ``persisted`` or ``failed`` follows, later ``saved`` if it has a snapshot."""
+        """Queue a write. ``persisted`` or ``failed`` follows, and later ``saved`` if it has a snapshot."""
         self._queue.put(effect)
 
     def _work(self) -> None:
-        """Write all that waits, again and again until the end; in the thread."""
+        """Write the queued items in batches until close() is called. Runs in the writer thread."""
         is_open = True
         while is_open:
             items = [self._queue.get()]
@@ -86,7 +87,7 @@ class LogWriter:
                 self._write(writes)
 
     def _write(self, writes: list[Persist]) -> None:
-        # An error that nobody expects ends this thread: that must not look like a disk that takes its time.
+        # An unexpected exception ends this thread. Report it, or it would look like a slow disk.
         problem = f"writing '{self._path}' failed with an internal error; the traceback is in the journal"
         try:
             with self._lock:
@@ -111,7 +112,7 @@ class LogWriter:
             self._saving = self._loop.create_task(self._save())
 
     async def _save(self) -> None:
-        """Save one snapshot after the other; what was to be written before it is durable already."""
+        """Write the queued snapshots in turn. The writes that precede each are already durable."""
         while self._snapshots:
             write = self._snapshots.pop(0)
             assert write.snapshot is not None
@@ -135,7 +136,7 @@ class LogWriter:
             self._failed(seq, reason)
 
     async def close(self) -> None:
-        """Write what is queued, then close."""
+        """Finish the queued writes, then close the log."""
         self._queue.put(None)
         await asyncio.to_thread(self._thread.join)
         if self._saving is not None:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How a file becomes durable, and what to say when it does not."""
+"""Helpers that write files durably and report I/O errors."""
 
 import errno
 import os
@@ -10,18 +10,18 @@ from typing import Final
 
 from synod.base.errors import StorageError
 
-_MODE: Final = 0o600  # payloads may name what an outsider should not read
+_MODE: Final = 0o600  # payloads may contain information that other users should not read
 
 
 def beside(path: Path) -> Path:
-    """Name the file that is to take the place of ``path`` once it is complete."""
+    """Return the path of the temporary file that replaces ``path`` when it is complete."""
     return path.with_name(path.name + ".new")
 
 
 def create(path: Path, parts: Iterable[bytes]) -> int:
-    """Write a new file and make its content durable; return its descriptor, open for appending.
+    """Write a new file, sync it, and return its descriptor, open for appending.
 
-    What is there by this name was left by somebody who was interrupted.
+    An existing file of that name is left over from an interrupted write, and is replaced.
     """
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, _MODE)
@@ -37,13 +37,13 @@ def create(path: Path, parts: Iterable[bytes]) -> int:
 
 
 def put_in_place(path: Path) -> None:
-    """Let the file beside ``path``, which is durable, take its name for good."""
+    """Durably rename the temporary file of ``path``, which is already synced, to ``path``."""
     beside(path).replace(path)
     sync_directory(path.parent)
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Write everything."""
+    """Write all of ``data``, continuing after short writes."""
     view = memoryview(data)
     while view:
         view = view[os.write(descriptor, view):]
@@ -59,7 +59,7 @@ def sync_directory(path: Path) -> None:
 
 
 def advice(error: OSError) -> str:
-    """Say what to do about a disk that does not take what it gets."""
+    """Return the hint for the administrator after a failed write."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
         return "free some space, then restart synod.service"
     return "check the disk, then restart synod.service"
@@ -67,7 +67,7 @@ def advice(error: OSError) -> str:
 
 @contextmanager
 def reporting(what: str) -> Iterator[None]:
-    """Turn what the system says into one line."""
+    """Convert an OSError to a StorageError with a one-line message."""
     try:
         yield
     except OSError as error:

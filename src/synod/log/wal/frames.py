@@ -1,15 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The bytes of a write-ahead log: a header that says whose log it is, then numbered frames.
+"""The format of a write-ahead log: a header that identifies the owner, then numbered frames.
 
     header   magic 8, format 2, length 2, facts (MessagePack: cluster, node, index, term), CRC 4
     frame    marker 4, body length 4, CRC 4, kind 1, number 8, body
 
-Index and term are those of the entry before the first, with which a snapshot ends. Format 1 had none: its
-logs begin with entry 1. All numbers are big-endian; a CRC is zlib's CRC-32 over everything of its header or
-frame but itself. One frame carries one group of writes that became durable together, and the next frame is
-written only after that. Therefore at most the last frame can be torn, in whatever order the disk wrote its
-pages, and a bad frame that is followed by a good one is damage to what was durable. This module knows no
-files.
+Sizes are in bytes, and numbers are big-endian. Index and term are the log's base: the last entry of the
+snapshot. Format 1 has no base, so its logs begin with entry 1. A CRC is zlib's CRC-32, over the rest of the
+header, or over a frame's length, kind, number and body.
+
+A frame carries a group of writes that became durable together, and the next frame is written only after
+that. So only the last frame can be torn, in whatever order the disk writes its pages. A bad frame that is
+followed by a good frame means that durable data was damaged. This module does no I/O.
 """
 
 import struct
@@ -26,38 +27,38 @@ from synod.log.protocol.entries import Entry, HardState, ReqId
 from synod.log.protocol.membership import Configuration
 
 FORMAT: Final = 2
-"""Version of everything here; raised by any change that an older program would misread."""
+"""The version of the format. Increase it with any change that an older program would misread."""
 
 BEGINNING: Final = (Index(0), Term(0))
-"""Before the first entry."""
+"""The base of a log that begins with entry 1."""
 
 BODY_BYTES_MAX: Final = 16 << 20
-"""Largest body: several times the largest Persist, small against the memory of any node."""
+"""The largest frame body: several times the largest Persist, but small compared with a node's memory."""
 
-_MAGIC: Final = b"\x89SYNOD\r\n"  # as PNG's: survives neither text mode nor a seven-bit channel
+_MAGIC: Final = b"\x89SYNOD\r\n"  # as in PNG: detects text mode and seven-bit channels
 _HEADER: Final = struct.Struct(">8sHH")
-_MARKER: Final = b"\xf5SyF"  # 0xf5 is in no UTF-8 text
+_MARKER: Final = b"\xf5SyF"  # 0xf5 never occurs in UTF-8
 _FRAME: Final = struct.Struct(">4sIIBQ")
-_COVERED: Final = struct.Struct(">IBQ")  # length, kind and number, as far as the CRC is concerned
+_COVERED: Final = struct.Struct(">IBQ")  # the header fields that the CRC covers: length, kind, number
 _CRC: Final = struct.Struct(">I")
 _KIND_WRITES: Final = 1
-_SECTOR_BYTES: Final = 512  # what a disk writes wholly or not at all; larger sectors are multiples
+_SECTOR_BYTES: Final = 512  # the unit that a disk writes atomically; larger sectors are multiples
 
 HEADER_BYTES_MAX: Final = _HEADER.size + 512 + _CRC.size
 FRAME_HEADER_BYTES: Final = _FRAME.size
 
 
 class FormatError(ValueError):
-    """These bytes are not what a log holds; the text says why, for the end of a sentence."""
+    """The data is not a valid log. The text gives the reason, as a clause for the end of a message."""
 
 
 class UnknownFormatError(FormatError):
-    """A newer program wrote them."""
+    """The data has a format version that this program does not support."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """Whose log it is."""
+    """The cluster and node that a log belongs to."""
 
     cluster: str
     """Up to 255 bytes of UTF-8."""
@@ -67,25 +68,22 @@ class Identity:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Frame:
-    """One group of writes."""
+    """A group of writes that became durable together."""
 
     number: int
-    """From 1, growing by one."""
+    """Starts at 1 and increases by 1."""
 
     writes: tuple[Persist, ...]
-    """Their ``seq`` is 0: it counts only within one life of a node."""
+    """Their ``seq`` is 0: it is not stored, because it is valid only within a run of the node."""
 
 
 def encode_header(identity: Identity, base: tuple[Index, Term] = BEGINNING) -> bytes:
-    """Return the first bytes of a log that goes on after an entry."""
+    """Return the header of a log that begins after ``base``."""
     return encode_head(_MAGIC, FORMAT, identity, base)
 
 
 def decode_header(data: bytes) -> tuple[Identity, tuple[Index, Term], int]:
-    """Return whose log begins with these bytes, after which entry, and where the first frame is.
-
-    Raises FormatError.
-    """
+    """Return a log's owner, its base, and the offset of its first frame. Raise FormatError if invalid."""
     version, identity, facts, end = decode_head(_MAGIC, FORMAT, data, "a Synod log")
     match facts:
         case () if version == 1:
@@ -96,7 +94,7 @@ def decode_header(data: bytes) -> tuple[Identity, tuple[Index, Term], int]:
 
 
 def encode_head(magic: bytes, version: int, identity: Identity, facts: Sequence[int] = ()) -> bytes:
-    """Return the first bytes of a file that belongs to a node."""
+    """Return the header of a log or snapshot file."""
     body: bytes = msgpack.packb([identity.cluster, identity.node, *facts])
     if len(identity.cluster.encode()) > 255 or not is_node_name(identity.node):
         raise ValueError(f"invalid cluster or node name: {identity}")
@@ -106,7 +104,7 @@ def encode_head(magic: bytes, version: int, identity: Identity, facts: Sequence[
 
 def decode_head(magic: bytes, newest: int, data: bytes,
                 what: str) -> tuple[int, Identity, tuple[object, ...], int]:
-    """Return the format, the owner, what else the header says, and its length; raise FormatError."""
+    """Return a header's format, owner, remaining fields and length. Raise FormatError if it is invalid."""
     if len(data) < _HEADER.size or not data.startswith(magic):
         raise FormatError(f"it is not {what}")
     _, version, length = _HEADER.unpack_from(data)
@@ -124,7 +122,7 @@ def decode_head(magic: bytes, newest: int, data: bytes,
 
 
 def encode_writes(persist: Persist) -> bytes:
-    """Return one write, but for its snapshot, as a part of a body."""
+    """Encode a write, except for its snapshot, as part of a frame body."""
     hard = persist.hard_state
     packed: bytes = msgpack.packb([
         None if hard is None else [hard.term, hard.vote, hard.commit, hard.horizon],
@@ -143,7 +141,7 @@ def encode_frame(number: int, parts: Sequence[bytes]) -> bytes:
 
 
 def body_length(head: bytes) -> int | None:
-    """Return how long the body after a frame header is; None when this is no frame header."""
+    """Return the body length from a frame header, or None if ``head`` is not a frame header."""
     if len(head) < _FRAME.size:
         return None
     marker, length, _, _, _ = _FRAME.unpack_from(head)
@@ -151,7 +149,10 @@ def body_length(head: bytes) -> int | None:
 
 
 def decode_frame(head: bytes, body: bytes) -> Frame | None:
-    """Return the frame, None if it is torn or damaged; raise FormatError if it is not understood."""
+    """Return the frame, or None if it is torn or damaged.
+
+    Raises FormatError if the CRC is correct but the content cannot be decoded.
+    """
     _, length, crc, kind, number = _FRAME.unpack_from(head)
     if len(body) != length or crc != _checksum(number, kind, body):
         return None
@@ -164,11 +165,12 @@ def decode_frame(head: bytes, body: bytes) -> Frame | None:
 
 
 def damage_in(tail: bytes, offset: int, number: int) -> str | None:
-    """Return why the end of a log, which is no whole frame ``number``, is not just torn; None if it may be.
+    """Return why the tail of a log must be damaged, or None if it may just be a torn write.
 
-    ``offset`` is where the tail begins in the file. Nothing is written after a frame until it is durable,
-    and a sector that was not written reads as zeros or lies beyond the end of the file. So a frame that is
-    complete, or that is followed by anything, and lacks no sector, was whole once.
+    ``tail`` begins at ``offset`` in the file, where a valid frame ``number`` was expected. Nothing is
+    written after a frame until it is durable, and an unwritten sector reads as zeros or lies beyond the end
+    of the file. So a frame was once intact if anything follows it, or if it has its full length and lacks no
+    sector.
     """
     later = _find_frame(tail, number + 1)
     if later is not None:
@@ -177,7 +179,7 @@ def damage_in(tail: bytes, offset: int, number: int) -> str | None:
         return None
     marker, length, crc, kind, found = _FRAME.unpack_from(tail)
     body = tail[_FRAME.size:]
-    # Its first bytes may be all that it had in a sector, which then is the one that was not written.
+    # If the frame's bytes in its first sector are all zero, that sector may not have been written.
     is_begun = any(tail[:_SECTOR_BYTES - offset % _SECTOR_BYTES])
     if crc == _checksum(number, _KIND_WRITES, body):
         return "the header of the last frame is corrupt" if is_begun else None
@@ -192,7 +194,7 @@ def damage_in(tail: bytes, offset: int, number: int) -> str | None:
 
 
 def _is_whole_but_for_a_bit(tail: bytes, number: int) -> bool:
-    """Whether a frame begins there if one bit of its header is turned, whatever was begun after it."""
+    """Whether flipping a single header bit makes ``tail`` begin with a valid frame."""
     head, body = int.from_bytes(tail[:_FRAME.size], "big"), tail[_FRAME.size:]
     for bit in range(8 * _FRAME.size):
         turned = (head ^ 1 << bit).to_bytes(_FRAME.size, "big")
@@ -204,7 +206,7 @@ def _is_whole_but_for_a_bit(tail: bytes, number: int) -> bool:
 
 
 def _lacks_sector(tail: bytes, offset: int) -> bool:
-    """Whether all that the tail has in some sector of the file is zero."""
+    """Whether the tail's bytes in some sector of the file are all zero."""
     begin = 0
     while begin < len(tail):
         end = begin + _SECTOR_BYTES - (offset + begin) % _SECTOR_BYTES
@@ -215,7 +217,7 @@ def _lacks_sector(tail: bytes, offset: int) -> bool:
 
 
 def _find_frame(data: bytes, number: int) -> int | None:
-    """Return where a whole frame with at least this number begins, or None."""
+    """Return the offset of a valid frame with at least this number, or None."""
     offset = data.find(_MARKER)
     while offset >= 0:
         length = body_length(data[offset:offset + _FRAME.size])

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Look at a log without touching it: for synodctl and for people who have to understand a failure.
+"""Read-only inspection of a log, for synodctl and for the analysis of failures.
 
-Reads without the lock, so it works beside a running agent; then the last write may look torn, being under
-way. The snapshot is read after the log: it may only be newer then, as after a crash between the two.
+This module takes no lock, so it works while the agent runs. A write in progress may then look torn. The
+snapshot is read after the log, so it can only be newer than the log, as after a crash between replacing the
+two files.
 """
 
 from collections.abc import Iterator, Mapping
@@ -28,7 +29,7 @@ from synod.model.state import ClusterState
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Summary:
-    """A log at a glance."""
+    """The summary of a log and its snapshot."""
 
     identity: Identity
     hard_state: HardState
@@ -39,31 +40,31 @@ class Summary:
     entries: int
     last: Entry | None
     bytes: int
-    """Length of everything that is whole."""
+    """The length of the header and all valid frames."""
 
     torn_bytes: int
     snapshot: Snapshot | None
-    """What the log follows; if it ends later than at ``base``, the log is about to begin anew after it."""
+    """The snapshot. If it ends after ``base``, the log is about to be rewritten to begin after it."""
 
     state: ClusterState | None
-    """What the snapshot holds."""
+    """The replicated state in the snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """One thing that is in a log."""
+    """An item in the dump of a log."""
 
     text: str
-    """For people; indented by what it belongs to."""
+    """The item as text, indented below the frame that contains it."""
 
     data: Mapping[str, object]
-    """For programs."""
+    """The item as values for JSON."""
 
 
 def check(path: Path) -> Summary:
-    """Read a log and its snapshot to their ends.
+    """Read a log and its snapshot completely, and return their summary.
 
-    Raises StorageError, which names the offset, if the log is damaged, and if the two do not fit together.
+    Raises StorageError if the log is damaged (the message has the offset), or does not match the snapshot.
     """
     with _opened(path) as stream:
         replay = read_log(path, stream)
@@ -78,20 +79,20 @@ def check(path: Path) -> Summary:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Past:
-    """What a log had come to."""
+    """The replicated state at an earlier point of the log."""
 
     entry: Index
-    """The last one that counts."""
+    """The last entry that is applied in ``state``."""
 
     state: ClusterState
 
 
 def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
-    """Return the state after one entry, or at a time (a float, in seconds since 1970).
+    """Return the state after an entry, or at a time (a float, in seconds since 1970).
 
-    ``agreed`` is the entry up to which the cluster has agreed by now, 0 if nobody can be asked: the log
-    itself learns that late.
-    Raises StorageError as check() does, and NoSuchObjectError for what is not kept, or not agreed upon.
+    ``agreed`` is the cluster's current commit index, or 0 if it is unavailable. The commit index in the file
+    lags behind it. Raises StorageError as check() does, and NoSuchObjectError if that point of the log has
+    been compacted or is not known to be committed.
     """
     with _opened(path) as stream:
         replay = read_log(path, stream)
@@ -101,7 +102,7 @@ def look_back(path: Path, when: Index | float, agreed: int = 0) -> Past:
     last = max(first, min(Index(max(stored.hard_state.commit, agreed)), stored.last_index))
     until = entry_at(path, when, stored.last_index) if isinstance(when, float) else when
     if isinstance(when, float) and agreed:
-        until = min(until, last)  # what the cluster has not agreed on by now it had not then
+        until = min(until, last)  # an entry that is still uncommitted was not committed then
     if not first <= until <= last:
         raise NoSuchObjectError(f"the local log has the state at entries {first} to {last}, not {until}")
     state, delivery = ClusterState() if snapshot is None else _state(path, snapshot), Delivery(snapshot)
@@ -121,7 +122,7 @@ def _command(log: Path, entry: Committed) -> Command:
 
 
 def dump(path: Path) -> Iterator[Fact]:
-    """Yield what a log holds, in its order; raise StorageError where it is damaged."""
+    """Yield the contents of a log in order. Raise StorageError on reaching a damaged part."""
     with _opened(path) as stream:
         replay, frames = begin(path, stream)
         owner, base = replay.identity, replay.stored.base[0]
@@ -164,7 +165,7 @@ def _content(entry: Entry) -> tuple[str, Mapping[str, object]]:
     try:
         command = str(decode_command(entry.payload)) if entry.payload else ""
     except MalformedError:
-        command = ""  # of a newer program, or of another host than an agent
+        command = ""  # written by a newer version, or by a host that is not an agent
     return f"{text}: {command}" if command else text, data | {"command": command}
 
 

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""From the bytes of a log to what the node must remember, or the reason why they can not be trusted.
+"""Recovers a node's durable state from its log file, or reports why the file cannot be trusted.
 
-A torn end is what a power cut leaves and costs nothing that was acknowledged. Anything else that does not
-add up means that durable bytes were lost; then the node must not vote, for it may have forgotten what it
-promised.
+A power failure can leave a torn last frame, which contains nothing that was acknowledged. Any other
+inconsistency means that durable data was lost. The node must then not vote, because it may have forgotten a
+vote or an acknowledged entry.
 """
 
 from collections.abc import Iterator
@@ -30,25 +30,25 @@ CURE: Final = (
     "this node must not vote: run 'synodctl leave --force' on it and 'synodctl remove' "
     "on another node, then let it join again"
 )
-"""What to do about a log that has lost something: with it the node may have forgotten what it promised."""
+"""The hint for a log that has lost data, and so may have lost a vote or an acknowledged entry."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Replay:
-    """A log as far as it was read."""
+    """The part of a log that has been read so far."""
 
     path: Path
     identity: Identity
     stored: Stored = field(default_factory=Stored)
     frames: int = 0
     end: int
-    """Offset after the last good frame."""
+    """The offset after the last valid frame."""
 
     torn_bytes: int = 0
-    """Bytes after it, left by a write that never completed."""
+    """The number of bytes after ``end``, left by an incomplete write."""
 
     def apply(self, frame: Frame) -> None:
-        """Add a frame; raise FormatError if it contradicts what came before."""
+        """Apply a frame. Raise FormatError if it contradicts the earlier frames."""
         if frame.number != self.frames + 1:
             raise FormatError(f"frame {frame.number} follows frame {self.frames}")
         self.frames = frame.number
@@ -60,20 +60,20 @@ class Replay:
 
 
 def unusable(path: Path, error: ValueError) -> LostError:
-    """Say why a file is of no use, and what to do about it."""
+    """Return the error for an unusable file, with the reason and a hint."""
     cure = "install the version of Synod that wrote it" if isinstance(error, UnknownFormatError) else CURE
     return LostError(f"'{path}' cannot be used: {error}; {cure}")
 
 
 def require_owner(path: Path, owner: Identity, identity: Identity) -> None:
-    """Raise LostError for the file of another node."""
+    """Raise LostError if the file belongs to another node or cluster."""
     if owner != identity:
         raise LostError(f"'{path}' belongs to node '{owner.node}' of cluster '{owner.cluster}', "
                         f"not to '{identity.node}' of '{identity.cluster}'; {CURE}")
 
 
 def read_log(path: Path, stream: BinaryIO) -> Replay:
-    """Read a whole log from its beginning; raise LostError, which names the file and the offset."""
+    """Read a whole log. Raise LostError, with the file and the offset, if it is damaged."""
     replay, steps = begin(path, stream)
     for _ in steps:
         pass
@@ -81,7 +81,7 @@ def read_log(path: Path, stream: BinaryIO) -> Replay:
 
 
 def begin(path: Path, stream: BinaryIO) -> tuple[Replay, Iterator[Frame]]:
-    """Read the header; return what will be filled, frame by frame, while the iterator is followed."""
+    """Read the header. Return a Replay, and an iterator that applies each frame to it and yields it."""
     try:
         identity, base, offset = decode_header(stream.read(HEADER_BYTES_MAX))
     except FormatError as error:
@@ -114,7 +114,10 @@ def _follow(replay: Replay, stream: BinaryIO) -> Iterator[Frame]:
 
 
 def _is_torn(replay: Replay, stream: BinaryIO) -> bool:
-    """Accept a torn last frame, and one that its writer has completed meanwhile; the latter is not torn."""
+    """Return True if the tail is torn, or False if a concurrent writer has just completed the frame.
+
+    Raises FormatError if the tail is damaged.
+    """
     stream.seek(replay.end)
     rest = stream.read()
     head, length = rest[:FRAME_HEADER_BYTES], body_length(rest[:FRAME_HEADER_BYTES])

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The snapshot that a write-ahead log follows, in a file of its own beside it.
+"""The snapshot file, which lies next to the write-ahead log that continues it.
 
     header   magic 8, format 2, length 2, identity (MessagePack: cluster, node), CRC 4
     body     length 8, CRC 4, snapshot (log/protocol/snapshot.py)
 
-Numbers are big-endian; a CRC is zlib's CRC-32 over the header before it, or over the snapshot after it. The
-file is written beside the last one, which may take a while and disturbs nobody, and put in its place by
-rename(2). So there is always a whole one, and one that is damaged has lost what was durable: it is refused,
-never ignored.
+Sizes are in bytes, and numbers are big-endian. The CRCs are zlib's CRC-32: the first covers the header, the
+second the snapshot. A new snapshot is written to a temporary file, which does not block the log, and then
+renamed over the old snapshot. The file is therefore always complete. A damaged file means that durable data
+was lost, so it is refused and never ignored.
 """
 
 import os
@@ -25,21 +25,21 @@ from synod.log.wal.frames import FormatError, Identity, decode_head, encode_head
 from synod.log.wal.replay import CURE, require_owner, unusable
 
 FORMAT: Final = 1
-"""Version of everything here; raised by any change that an older program would misread."""
+"""The version of the format. Increase it with any change that an older program would misread."""
 
 _MAGIC: Final = b"\x89SYNSN\r\n"
 _BODY: Final = struct.Struct(">QI")
 
 
 def snapshot_of(log: Path) -> Path:
-    """Name the snapshot that a log follows."""
+    """Return the path of a log's snapshot file."""
     return log.with_name(log.name + ".snapshot")
 
 
 def stage(log: Path, identity: Identity, snapshot: Snapshot) -> None:
-    """Make a snapshot durable beside the one that counts; raise StorageError.
+    """Write a snapshot durably to its temporary file. Raise StorageError on failure.
 
-    Touches nothing that anybody else uses, so it may run in a thread of its own.
+    This uses no shared state, so it may run in its own thread.
     """
     path = snapshot_of(log)
     body = encode_snapshot(snapshot)
@@ -51,7 +51,7 @@ def stage(log: Path, identity: Identity, snapshot: Snapshot) -> None:
 
 
 def read(log: Path) -> tuple[Identity, Snapshot] | None:
-    """Read the snapshot that counts, and whose it is; None if there is none; raise StorageError."""
+    """Return the owner and the current snapshot, or None if there is none. May raise StorageError."""
     path = snapshot_of(log)
     try:
         data = path.read_bytes()
@@ -66,10 +66,10 @@ def read(log: Path) -> tuple[Identity, Snapshot] | None:
 
 
 def followed(log: Path, identity: Identity, base: tuple[Index, Term]) -> Snapshot | None:
-    """Read the snapshot that a log follows, None if there is none and the log has its first entry.
+    """Return the snapshot that a log continues, or None if the log begins with entry 1 and has none.
 
-    It may be ahead of the entry after which the log begins: then the log is about to begin anew. Raises
-    LostError if the two do not fit together, since then something was lost.
+    The snapshot may end after the log's base; the log is then about to be rewritten. Raises LostError if the
+    two files do not match, because data was lost.
     """
     found, path = read(log), snapshot_of(log)
     if found is None:

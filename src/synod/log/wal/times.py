@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""When the entries of a log came to this node: for people who ask about the past, and for nobody else.
+"""Time stamps of the log's entries on this node, used only to answer queries about the past.
 
-There is no clock in the log, and nothing that is decided depends on this file beside it. So it is written
-without a sync, and where that fails only an answer is lost. Each line is about one group of writes: seconds
-since 1970, the first entry, the last one. An entry that was written anew was not there before. Where lines
-are missing it is not known when their entries came, and that is said.
+The log contains no times, and no decision depends on this file. So it is not synced, and write errors are
+ignored. Each line describes a group of writes: seconds since 1970, the first index and the last index. An
+entry that was overwritten counts from its latest write. If lines are missing, a query reports that the time
+is unknown.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ from synod.log.wal.files import beside
 
 
 class Line(NamedTuple):
-    """One group of writes."""
+    """The time and the index range of a group of writes."""
 
     moment: float
     first: int
@@ -28,12 +28,12 @@ class Line(NamedTuple):
 
 
 def times_of(log: Path) -> Path:
-    """Name the file that tells the times of a log."""
+    """Return the path of a log's time stamp file."""
     return log.with_name(log.name + ".times")
 
 
 def note(log: Path, writes: Sequence[Persist], moment: float) -> None:
-    """Add what was just written; ``moment`` is in seconds since 1970."""
+    """Record the time of the writes. ``moment`` is in seconds since 1970."""
     entries = [entry.index for write in writes for entry in write.entries]
     if entries:
         with suppress(OSError), times_of(log).open("a") as file:
@@ -41,7 +41,7 @@ def note(log: Path, writes: Sequence[Persist], moment: float) -> None:
 
 
 def forget(log: Path, until: Index, moment: float) -> None:
-    """Leave out what a snapshot has taken the place of, but for the time of its own entry."""
+    """Drop the lines that a snapshot covers, but keep a time for its last entry, ``until``."""
     path = times_of(log)
     lines = [line for line in _read(path) if line.last >= until] or [Line(moment, until, until)]
     with suppress(OSError):
@@ -50,10 +50,10 @@ def forget(log: Path, until: Index, moment: float) -> None:
 
 
 def entry_at(log: Path, moment: float, end: Index) -> Index:
-    """Return the last entry that a log had at a time; ``end`` is the last one that it has now.
+    """Return the index of the last entry that the log had at ``moment``.
 
-    Raises:
-        NoSuchObjectError: that is not kept any more, or was never written down.
+    ``end`` is the log's current last index. Raises NoSuchObjectError if the time stamps were dropped or
+    never written.
     """
     lines = _read(times_of(log))
     passed = max((number for number, line in enumerate(lines, 1) if line.moment <= moment), default=0)
@@ -71,13 +71,13 @@ def entry_at(log: Path, moment: float, end: Index) -> Index:
 
 
 def moment_of(log: Path, entry: int) -> float | None:
-    """Return when an entry came, in seconds since 1970, if that is known."""
+    """Return when an entry was written, in seconds since 1970, or None if that is unknown."""
     return next((line.moment for line in reversed(_read(times_of(log))) if line.first <= entry <= line.last),
                 None)  # fmt: skip
 
 
 def show(moment: float) -> str:
-    """Write a time as people and --at read it."""
+    """Format a time for display, in a form that --at accepts."""
     return datetime.fromtimestamp(moment, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
@@ -86,7 +86,7 @@ def _text(line: Line) -> str:
 
 
 def _read(path: Path) -> list[Line]:
-    """Return the lines that are whole: a power cut may leave others."""
+    """Return the valid lines. A power failure may leave incomplete lines, which are skipped."""
     try:
         text = path.read_text(errors="replace")
     except OSError:

@@ -1,15 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The write-ahead log: the one file in which a node keeps its promises.
+"""The write-ahead log: the file that keeps a node's term, vote and entries.
 
-append() returns only when the writes are on stable storage, and after one failure never writes again: once
-fdatasync(2) has reported an error the kernel may have dropped the very pages, and a second call would
-succeed without them. The file is created complete and durable under its final name by link(2), so that a log
-without a header does not occur. An absent file is an error, never an empty log: a node that lost its log
-must not vote.
+append() returns only when the writes are on stable storage. After a failure it never writes again: once
+fdatasync(2) has reported an error, the kernel may have dropped the dirty pages, and a second call would
+succeed without them.
 
-Once a snapshot is durable the log begins anew after it, in another file that takes the place of this one by
-rename(2). A crash before that leaves a log that begins too early; the next start finishes what was begun. So
-the two files fit together at any moment, and a log whose snapshot is absent or older has lost something.
+A new file is written and synced before link(2) gives it its final name, so a log always has a header. A
+missing file is an error and never an empty log, because a node that has lost its log must not vote.
+
+When a snapshot is durable, the log is rewritten to begin after it, and rename(2) replaces the old file. A
+crash in between leaves a log that begins too early, and the next start completes the rewrite. So the two
+files always match, and a missing or older snapshot means that data was lost.
 """
 
 import fcntl
@@ -31,23 +32,23 @@ from synod.log.wal.replay import CURE, Replay, read_log, require_owner
 from synod.log.wal.times import times_of
 
 FILE: Final = "wal"
-"""Its name in the directory that a node has for it."""
+"""The name of the log file in the node's log directory."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recovered:
-    """What the log says that this node promised."""
+    """The result of opening a log."""
 
     durable: Durable
     torn_bytes: int
-    """Length of an incomplete last write that was cut off; it had not been acknowledged."""
+    """The length of a torn last write that was truncated. That write had not been acknowledged."""
 
 
 def create(path: Path, identity: Identity) -> None:
-    """Create an empty log; raise StorageError if there is one already or it can not be made durable."""
+    """Create an empty log. Raise StorageError if it exists or cannot be made durable."""
     with files.reporting(f"creating '{path}'"):
         if not path.exists():
-            # Of an earlier life, whose log is gone: they must not become a part of this one.
+            # Files left over from an earlier log must not become part of the new log.
             snapshots.snapshot_of(path).unlink(missing_ok=True)
             times_of(path).unlink(missing_ok=True)
             files.sync_directory(path.parent)
@@ -61,10 +62,10 @@ def create(path: Path, identity: Identity) -> None:
 
 
 class Wal:
-    """An open log, locked against other processes. Not thread-safe: one writer at a time, in any thread."""
+    """An open log, locked against other processes. Any thread may write, but only one at a time."""
 
     def __init__(self, path: Path, descriptor: int, replay: Replay) -> None:
-        """Take over an open and locked file that was read; use open()."""
+        """Take ownership of a file that is open, locked and replayed. Callers use open()."""
         self._path = path
         self._descriptor = descriptor
         self._identity = replay.identity
@@ -74,7 +75,10 @@ class Wal:
 
     @classmethod
     def open(cls, path: Path, identity: Identity) -> tuple["Wal", Recovered]:
-        """Lock and read a log; raise StorageError, which is a LostError unless it may pass."""
+        """Lock and replay a log.
+
+        Raises LostError if data was lost, and another StorageError if the problem may be temporary.
+        """
         with files.reporting(f"opening '{path}'"):
             try:
                 descriptor = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW)
@@ -88,7 +92,7 @@ class Wal:
                 require_owner(path, replay.identity, identity)
                 if replay.torn_bytes:
                     os.ftruncate(descriptor, replay.end)
-                # What a killed predecessor wrote or renamed may not be durable yet.
+                # The writes and renames of a killed process may not be durable yet.
                 os.fsync(descriptor)
                 files.sync_directory(path.parent)
         except StorageError:
@@ -111,7 +115,7 @@ class Wal:
 
     @property
     def durable(self) -> Durable:
-        """What is durable, as a node that starts gets it."""
+        """The durable contents, in the form that a starting node needs."""
         return self._stored.durable
 
     def fileno(self) -> int:
@@ -120,14 +124,14 @@ class Wal:
 
     @property
     def failure(self) -> str | None:
-        """Why nothing can be written any more, or None."""
+        """The reason why the log can no longer be written, or None."""
         return self._failure
 
     def append(self, writes: Sequence[Persist]) -> None:
-        """Make writes durable, all of them by one sync as far as they fit into one frame.
+        """Make the writes durable, with a single sync if they fit in a frame.
 
-        Their snapshots are not written: see begin_after(). Blocks for as long as the disk takes. Raises
-        StorageError if it is unknown whether they are durable; every later call then raises as well.
+        This blocks until the disk has finished, and does not write snapshots (see begin_after()). Raises
+        StorageError if it is unknown whether the writes are durable. Every later call then fails too.
         """
         with self._stopping_at_failure():
             for write in writes:
@@ -139,23 +143,24 @@ class Wal:
             self._frames += 1
 
     def begin_after(self, snapshot: Snapshot) -> None:
-        """Put a snapshot that snapshots.stage() has written in its place, and begin the log anew after it.
+        """Put in place a snapshot from snapshots.stage(), and rewrite the log to begin after it.
 
-        All writes that were asked for before it have to be durable. Blocks and raises as append() does.
+        All writes that were requested before the snapshot must be durable. Blocks and raises as append()
+        does.
         """
         with self._stopping_at_failure():
             files.put_in_place(snapshots.snapshot_of(self._path))
             self._begin_anew(snapshot)
 
     def close(self) -> None:
-        """Unlock and close; nothing can be appended any more."""
+        """Unlock and close the log. Later writes fail."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
         self._failure = self._failure or f"'{self._path}' is closed"
 
     def _meet_snapshot(self) -> None:
-        """Read the snapshot that the log follows; finish what was begun when it was put in place."""
+        """Read the log's snapshot, and complete the rewrite of the log if that was interrupted."""
         snapshot = snapshots.followed(self._path, self._identity, self._stored.base)
         if snapshot is None:
             return
@@ -166,7 +171,7 @@ class Wal:
             self._begin_anew(snapshot)
 
     def _begin_anew(self, snapshot: Snapshot) -> None:
-        """Write the log that follows a snapshot, and let it take the place of this one."""
+        """Write a new log that begins after the snapshot, and rename it over the current log."""
         stored = self._stored
         stored.begin_after(snapshot)
         writes = [Persist(seq=0, hard_state=stored.hard_state, truncate_from=None, entries=())]
@@ -181,7 +186,7 @@ class Wal:
             _lock(beside, self._descriptor)
             files.put_in_place(self._path)
         finally:
-            os.close(old)  # not before: the lock is on the file, and this one had the name
+            os.close(old)  # not earlier: the old file must stay locked while it has the name
 
     @contextmanager
     def _stopping_at_failure(self) -> Iterator[None]:
@@ -209,7 +214,7 @@ def _groups(parts: Sequence[bytes]) -> Iterator[list[bytes]]:
 
 
 def _lock(path: Path, descriptor: int) -> None:
-    """Lock a file that has this name still: a log that is in use may get another one at any moment."""
+    """Lock the file and check that ``path`` still names it, because a log in use may be replaced."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         is_in_use = not os.path.samestat(os.fstat(descriptor), path.stat())
