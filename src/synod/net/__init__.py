@@ -1,2 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Mutually authenticated TLS streams between agents, and the cluster's certificate authority."""
+"""The network layer between agents: TLS streams, encrypted datagrams, certificates and joining.
+
+streams.py keeps a mutually authenticated TLS stream to each peer, and datagram.py carries gossip's packets,
+which sealed.py encrypts. authority.py issues certificates, and join.py obtains the certificate of a new
+node. Start reading at streams.py.
+"""

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The cluster's certificate authority: who may speak for which node.
+"""The cluster's certificate authority, which binds node names to keys.
 
-This module defines the certificates and checks whether one proves a node's name. Membership is in the
-replicated state, which lists nodes with the fingerprints of their certificates (safety.md 4.6) and is
-consulted at every handshake. Streams therefore ignore a certificate's dates: a removed node is refused at
-once anyway, and a clock that jumps, or a board without a clock, must not cost the cluster its quorum. Dates
-are checked when a node joins, and ``renewal_due`` says when a node should request its next certificate.
+This module defines the certificates, and checks whether a certificate proves a node's name. Membership is in
+the replicated state, which lists nodes with the fingerprints of their certificates (docs/safety.md, 4.6) and
+is consulted at every handshake. Streams therefore ignore a certificate's dates: a removed node is refused
+immediately anyway, and a clock that jumps, or a machine without a clock, must not cost the cluster its
+quorum. Dates are checked when a node joins, and ``renewal_due`` returns whether a certificate should be
+renewed.
 
-Profile: RFC 5280; P-256 and SHA-256, which every OpenSSL and every policy since 2012 accepts.
+The certificates follow RFC 5280, with P-256 and SHA-256, which every OpenSSL and every policy since 2012
+accepts.
 """
 
 import contextlib
@@ -29,12 +31,12 @@ from synod.base.errors import PeerError, RefusedError, SynodError, UsageError
 from synod.base.ids import NodeName, is_node_name
 
 AUTHORITY_DAYS: Final = 20 * 365
-"""An authority outlives the cluster's machines: replacing it means visiting every node."""
+"""The authority is valid for longer than the machines last, because replacing it involves every node."""
 
 NODE_DAYS: Final = 3 * 365
 
 BACKDATED_DAYS: Final = 1
-"""Certificates begin in the past, for joining nodes whose clock is not synchronised yet."""
+"""Certificates are backdated, for joining nodes whose clock is not synchronised yet."""
 
 CLUSTER_NAME_LENGTH_MAX: Final = 40
 
@@ -46,14 +48,14 @@ _UNREADABLE: Final = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )  # fmt: skip
-"""What the library raises for bytes that are not what they claim to be; it parses most parts when asked."""
+"""The exceptions that the library raises for malformed data. It parses most fields only on access."""
 
 _ExtensionT = TypeVar("_ExtensionT", bound=x509.ExtensionType)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Authority:
-    """Private key and certificate of a cluster's authority, PEM."""
+    """The private key and the certificate of a cluster's authority, in PEM."""
 
     key_pem: bytes
     certificate_pem: bytes
@@ -61,7 +63,7 @@ class Authority:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cluster:
-    """Which cluster an authority speaks for; the id tells apart clusters of the same name."""
+    """The cluster that an authority belongs to. The id distinguishes clusters of the same name."""
 
     name: str
     id: str
@@ -76,7 +78,7 @@ def create_key() -> bytes:
 
 
 def create_authority(cluster_name: str, *, now: datetime.datetime | None = None) -> Authority:
-    """Return the authority of a new cluster; raise UsageError for a name that does not fit."""
+    """Return the authority of a new cluster. Raise UsageError if the name is invalid."""
     if _CLUSTER_NAME.fullmatch(cluster_name) is None:
         raise UsageError(
             f"'{cluster_name}' is not a valid cluster name; "
@@ -108,11 +110,11 @@ def issue(
     *,
     now: datetime.datetime | None = None,
 ) -> bytes:
-    """Return a node's certificate, PEM, for the key that signed ``request_pem``.
+    """Return a node's certificate, in PEM, for the key that signed ``request_pem``.
 
-    Of the request only the key is taken; name and addresses are the caller's decision. Raises RefusedError
-    for a request that is damaged, not signed by its key, for another name, or not P-256, and for an address
-    that is neither an IP address nor a host name.
+    Only the key is taken from the request; the caller determines the name and the addresses. Raises
+    RefusedError if the request is damaged, is not signed by its key, is for another name or is not for a
+    P-256 key, or if an address is neither an IP address nor a host name.
     """
     key = _requested_key(request_pem, node)
     issuer = load_certificate(authority.certificate_pem)
@@ -131,7 +133,7 @@ def issue(
 
 
 def load_certificate(data: bytes) -> x509.Certificate:
-    """Read one certificate, PEM or DER; raise PeerError when it is none."""
+    """Parse a certificate in PEM or DER. Raise PeerError if it is invalid."""
     with _reading(PeerError("the data is not a valid certificate")):
         if data.startswith(b"-----"):
             return x509.load_pem_x509_certificate(data)
@@ -139,7 +141,7 @@ def load_certificate(data: bytes) -> x509.Certificate:
 
 
 def single_pem(certificate: bytes) -> bytes:
-    """Return the first certificate in ``certificate`` alone, PEM: OpenSSL would trust all that are there."""
+    """Return only the first certificate in the data, in PEM, because OpenSSL would trust all of them."""
     return _pem(load_certificate(certificate))
 
 
@@ -149,7 +151,7 @@ def fingerprint(certificate: bytes) -> str:
 
 
 def cluster_of(authority_certificate: bytes) -> Cluster:
-    """Return which cluster an authority speaks for; raise PeerError when it is no Synod authority."""
+    """Return the cluster of an authority. Raise PeerError if it is not a Synod authority."""
     with _reading(PeerError("the certificate is damaged")):
         name, _, cluster_id = _common_name(load_certificate(authority_certificate)).rpartition(".")
     if _CLUSTER_NAME.fullmatch(name) is None or _CLUSTER_ID.fullmatch(cluster_id) is None:
@@ -164,10 +166,11 @@ def verify_peer(
     expected: NodeName | None = None,
     at: datetime.datetime | None = None,
 ) -> NodeName:
-    """Return the node that a certificate proves to be.
+    """Verify a node's certificate, and return the node's name.
 
-    Raises PeerError unless it is issued by this authority, for a node, for both ends of a stream, and for
-    ``expected`` when given; with ``at`` also unless both certificates are valid at that time.
+    Raises PeerError unless this authority issued it, to a node, for use as both client and server. If
+    ``expected`` is given, the name must match. If ``at`` is given, both certificates must be valid at that
+    time.
     """
     with _reading(PeerError("the certificate is damaged")):
         leaf, issuer = load_certificate(certificate), load_certificate(authority_certificate)
@@ -185,21 +188,21 @@ def verify_peer(
 
 
 def renewal_due(certificate: bytes, now: datetime.datetime) -> bool:
-    """Return whether less than a third of a certificate's life is left."""
+    """Return whether less than a third of a certificate's validity period is left."""
     loaded = load_certificate(certificate)
     begin, end = _dates(loaded)
     return now.astimezone(datetime.UTC) > end - (end - begin) / 3
 
 
 def matches_key(certificate: bytes, key_pem: bytes) -> bool:
-    """Return whether a certificate is that of a private key."""
+    """Return whether a certificate belongs to a private key."""
     public = _public_key(load_certificate(certificate))
     return public.public_numbers() == _private_key(key_pem).public_key().public_numbers()
 
 
 @contextlib.contextmanager
 def _reading(error: SynodError) -> Iterator[None]:
-    """Turn whatever the library says of damaged bytes into one error of ours."""
+    """Raise ``error`` in place of any exception that the library raises for malformed data."""
     try:
         yield
     except _UNREADABLE:
@@ -241,7 +244,7 @@ def _dates(certificate: x509.Certificate) -> tuple[datetime.datetime, datetime.d
     end = getattr(certificate, "not_valid_after_utc", None)
     if isinstance(begin, datetime.datetime) and isinstance(end, datetime.datetime):
         return begin, end
-    # Debian 12's version has only those without a time zone; they are UTC by RFC 5280.
+    # Debian 12's version of the library has only naive times, which are UTC by RFC 5280.
     utc = datetime.UTC
     return certificate.not_valid_before.replace(tzinfo=utc), certificate.not_valid_after.replace(tzinfo=utc)
 

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Sealed packets over one UDP socket: out to members, in from members, nothing else.
+"""Sends and receives sealed packets between members, over a single UDP socket.
 
-Decides how much is read at once and what is dropped. Refuses to know what is said. Nothing waits here: what
-the kernel does not take at once is dropped, as the network may do with any packet; and what arrives is kept
-by the kernel, within the socket's buffer, until it is read.
+This module does not interpret payloads, and never blocks or queues. A packet that the kernel does not accept
+immediately is dropped, as the network may drop any packet. Incoming packets wait in the socket's buffer
+until they are read.
 """
 
 import asyncio
@@ -19,23 +19,23 @@ from synod.net.sealed import PACKET_BYTES_MAX, Opened, Opener, Rejection, Sealer
 from synod.net.streams import PeerAddress
 
 READS_MAX: Final = 64
-"""Packets read in one iteration of the loop, so that a flood of them leaves room for the rest."""
+"""The most packets read in an iteration of the loop, so that a flood does not starve other work."""
 
 _DRAINS_MAX: Final = 4 * READS_MAX
-"""Packets read by one drain(): more than a socket buffer of the usual size holds."""
+"""The most packets read by drain(): more than a socket buffer of the usual size holds."""
 
 _SocketAddress = tuple[str, int]
 
 
 class DatagramEndpoint:
-    """The UDP half of a node's port; ``receive`` gets the sender and payload of each packet believed."""
+    """A node's UDP endpoint. ``receive`` gets the sender and payload of each authenticated packet."""
 
     def __init__(self, sealer: Sealer, opener: Opener, receive: Callable[[NodeName, bytes], None]) -> None:
-        """Prepare, without I/O; keys and senders stay the caller's to change."""
+        """Prepare the endpoint, without I/O. The caller may change the keys and senders later."""
         self.rejected: Counter[Rejection] = Counter()
-        """Packets that were not believed, by reason; anyone can cause them."""
+        """The number of rejected packets, by reason. Any host on the network can cause these."""
         self.dropped = 0
-        """Packets that could not be sent at once, or to an address that does not exist."""
+        """The number of packets that could not be sent immediately, or had no usable address."""
         self._sealer = sealer
         self._opener = opener
         self._receive = receive
@@ -45,12 +45,12 @@ class DatagramEndpoint:
 
     @property
     def port(self) -> int:
-        """The port in use; meaningful once started."""
+        """The port in use. Valid only after start()."""
         assert self._socket is not None
         return int(self._socket.getsockname()[1])
 
     def start(self, address: str, port: int) -> None:
-        """Begin, on "" meaning everywhere; raise SynodError when that is not possible."""
+        """Bind the socket; "" means all addresses. Raise SynodError on failure."""
         is_dual = address in ("", "::") and socket.has_dualstack_ipv6()
         family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
         endpoint = socket.socket(family, socket.SOCK_DGRAM)
@@ -67,22 +67,22 @@ class DatagramEndpoint:
         asyncio.get_running_loop().add_reader(endpoint, self._read, READS_MAX)
 
     def stop(self) -> None:
-        """Close the socket; harmless when not started."""
+        """Close the socket, if it is open."""
         if self._socket is not None:
             asyncio.get_running_loop().remove_reader(self._socket)
             self._socket.close()
             self._socket = None
 
     def set_peers(self, peers: Mapping[NodeName, PeerAddress]) -> None:
-        """Talk to, and believe, exactly these nodes from now on; their hosts are IP addresses."""
+        """Exchange packets with exactly these nodes from now on. Their hosts must be IP addresses."""
         self._addresses = dict(peers)
         self._opener.set_senders(peers)
         self._resolve()
 
     def send(self, peer: NodeName, payload: bytes) -> bool:
-        """Send a packet and return whether the kernel took it; True promises no arrival.
+        """Send a packet, and return whether the kernel accepted it. It may still be lost.
 
-        Never blocks. Raises TooLargeError for a payload beyond PAYLOAD_BYTES_MAX.
+        Never blocks. Raises TooLargeError for a payload larger than PAYLOAD_BYTES_MAX.
         """
         packet = self._sealer.seal(peer, payload)
         address = self._peers.get(peer)
@@ -91,12 +91,12 @@ class DatagramEndpoint:
                 self._socket.sendto(packet, address)
                 return True
         except OSError:
-            pass  # a full queue, no route, an ICMP error of an earlier packet: all the same to the caller
+            pass  # a full queue, no route, or an ICMP error for an earlier packet: all count as a drop
         self.dropped += 1
         return False
 
     def drain(self) -> None:
-        """Read what has arrived already; for a caller about to conclude something from silence."""
+        """Read the packets that have already arrived. Call this before acting on a timeout."""
         self._read(_DRAINS_MAX)
 
     def _read(self, packets_max: int) -> None:
@@ -116,7 +116,7 @@ class DatagramEndpoint:
                 self.rejected[opened] += 1
 
     def _resolve(self) -> None:
-        """Write addresses as the socket's family wants them; leave out those it cannot reach."""
+        """Convert the peers' addresses to the socket's family, and omit those that it cannot reach."""
         self._peers = {}
         if self._socket is None:
             return

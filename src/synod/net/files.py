@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Small files that are either the old ones or the new ones, also after a power loss.
+"""Reads small files, and replaces them atomically, even across a power failure.
 
-Decides how a file is replaced: rename(2) over it, with fsync(2) of the file before and of the directory
-after. Refuses to know what is in it.
+A file is replaced by rename(2), with an fsync(2) of the new file before and of the directory after.
 """
 
 import os
@@ -16,10 +15,10 @@ PRIVATE_DIRECTORY: Final = 0o700
 
 
 def write_file(path: Path, data: bytes, mode: int = PRIVATE) -> None:
-    """Replace a file durably; its directory is made, private, when missing.
+    """Replace a file durably. A missing directory is created with mode 0700.
 
-    The mode is set before the first byte is written. Raises StorageError; then the old content is still
-    there.
+    The file's mode is set before the first byte is written. Raises StorageError on failure; the file then
+    has its old content, unless only the final sync failed.
     """
     partial = path.with_name(path.name + ".new")
     try:
@@ -27,7 +26,7 @@ def write_file(path: Path, data: bytes, mode: int = PRIVATE) -> None:
         partial.unlink(missing_ok=True)
         descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
         with open(descriptor, "wb") as file:  # noqa: PTH123  a descriptor, not a path
-            os.fchmod(descriptor, mode)  # whatever the umask
+            os.fchmod(descriptor, mode)  # override the umask
             file.write(data)
             file.flush()
             os.fsync(descriptor)
@@ -40,7 +39,7 @@ def write_file(path: Path, data: bytes, mode: int = PRIVATE) -> None:
 def read_file(path: Path, bytes_max: int) -> bytes:
     """Return the content of a small file.
 
-    Raises NotConfiguredError when there is none, and StorageError when it cannot be read or is longer than
+    Raises NotConfiguredError if it is missing, and StorageError if it cannot be read or is longer than
     ``bytes_max``.
     """
     try:
@@ -56,7 +55,7 @@ def read_file(path: Path, bytes_max: int) -> bytes:
 
 
 def remove_file(path: Path) -> None:
-    """Remove a file durably; it is no error when there is none."""
+    """Remove a file durably. A missing file is not an error."""
     try:
         path.unlink(missing_ok=True)
         if path.parent.is_dir():

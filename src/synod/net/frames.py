@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Frames: how messages are told apart in a stream of bytes.
+"""Frames, which delimit the messages in a byte stream.
 
-A frame is a length (unsigned, 32 bits, big-endian, counting what follows), one byte of kind, and the
-payload. What a kind means is the caller's. The decoder is total: whatever arrives becomes frames or
-MalformedError, and it keeps no more than one unfinished frame of the size allowed.
+A frame is a length (unsigned, 32 bits, big-endian, counting the bytes that follow), one byte for the kind,
+and the payload. The caller defines the kinds. The decoder turns any input into frames or MalformedError, and
+buffers at most one incomplete frame of the allowed size.
 """
 
 import struct
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from synod.base.codec import BYTES_MAX, MalformedError, TooLargeError
 
 FRAME_BYTES_MAX: Final = BYTES_MAX + 1
-"""Default limit of kind and payload together: whatever the codec may produce."""
+"""The default limit on kind and payload together, which fits any output of the codec."""
 
 HEADER_BYTES: Final = 4
 
@@ -21,14 +21,14 @@ _PREFIX = struct.Struct(">IB")
 
 
 class Frame(NamedTuple):
-    """One message as it travels."""
+    """A message on a stream."""
 
     kind: int
     payload: bytes
 
 
 def encode_frame(kind: int, payload: bytes, bytes_max: int = FRAME_BYTES_MAX) -> bytes:
-    """Return the bytes of a frame; raise TooLargeError when no decoder of that limit would take it."""
+    """Encode a frame. Raise TooLargeError if kind and payload exceed ``bytes_max``."""
     length = len(payload) + 1
     if length > bytes_max:
         raise TooLargeError(f"a frame of {length} bytes, the limit is {bytes_max}")
@@ -44,7 +44,7 @@ def frame_length(header: bytes, bytes_max: int = FRAME_BYTES_MAX) -> int:
 
 
 class FrameDecoder:
-    """Cuts a stream into frames, however the network has cut it."""
+    """Splits a byte stream into frames, however the network has segmented it."""
 
     def __init__(self, bytes_max: int = FRAME_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
@@ -56,10 +56,10 @@ class FrameDecoder:
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Return the frames completed by ``data``.
+        """Return the frames that ``data`` completes.
 
-        Raises MalformedError for a length out of range, and again at every later call: where the next frame
-        would begin is unknown from then on. Frames of the same call are lost with it, as the stream is.
+        Raises MalformedError for a length out of range, and again at every later call, because the next
+        frame boundary is unknown. Earlier frames of the same call are lost together with the stream.
         """
         self._buffer += data
         frames, position, buffer = [], 0, self._buffer

@@ -1,22 +1,22 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The join protocol and its messages: a node authenticates the cluster, and then itself to the cluster.
 
-This module fixes the order of the exchange, all of which is inside TLS. The agent's ``authorize`` decides
-who may join, and spends the token through the log.
+This module defines the order of the exchange, all of which is inside TLS. The agent's ``authorize`` decides
+whether a node may join, and spends the token through the log.
 
-1. The node calls a member's port and asks, by ALPN, for ``synod-join/1``. It has no certificate and cannot
-   verify any, so all it has is a channel to somebody.
-2. The member sends the certificate of its authority. The node compares its SHA-256 with the token's, and
-   checks that the certificate shown in the handshake is issued by it. From here on the channel is known to
-   end at a member: whoever sits in between has no key for such a certificate.
-3. Only now does the node send the token's secret, its name and the key it wants a certificate for.
-4. The member answers with the certificate and all members, or says why not.
+1. The node connects to a member's port and requests ``synod-join/1`` by ALPN. It has no certificate and
+   cannot verify any, so the other end is not authenticated yet.
+2. The member sends the certificate of its authority. The node compares its SHA-256 with the token's
+   fingerprint, and checks that this authority issued the certificate of the handshake. That proves that the
+   other end is a member: a man in the middle has no key for such a certificate.
+3. Only now does the node send the token's secret, its name and its certificate signing request.
+4. The member replies with the certificate and the list of members, or with the reason for a refusal.
 
-A node that loses the connection after step 3 cannot know whether the token is spent; it asks again with the
-same key. ``authorize`` must answer the same request of the same key as it did the first time.
+A node that loses the connection after step 3 cannot know whether the token is spent, and repeats the request
+with the same key. ``authorize`` must give the same reply to the same request with the same key.
 
-Not covered: a removed node in the middle still has its certificate, and a joining node cannot consult the
-log. Tokens are therefore short-lived, and spent by their first use.
+Limit: a removed node still has its certificate and could act as a man in the middle, because a joining node
+cannot consult the log. Tokens are therefore short-lived, and are spent by their first use.
 """
 
 import asyncio
@@ -44,15 +44,15 @@ JOIN_KIND: Final = 1
 """Frame kind of every message here."""
 
 JOIN_BYTES_MAX: Final = 1 << 20
-"""A reply lists every member: some thousands of them. A request is far smaller."""
+"""The largest reply, which fits a list of some thousand members."""
 
 REQUEST_BYTES_MAX: Final = 16 << 10
-"""What is read of somebody who has proved nothing yet."""
+"""The largest request. It is small because the sender is not authenticated yet."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Greeting:
-    """First word of the member: which cluster this is."""
+    """The member's first message, which identifies the cluster."""
 
     authority_pem: bytes
     version: int = 1
@@ -60,7 +60,7 @@ class Greeting:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinRequest:
-    """What a node wants to be; saying it twice with the same key must be harmless."""
+    """A node's request to join. Repeating it with the same key must be harmless."""
 
     token_id: str
     secret: str = field(repr=False)
@@ -68,18 +68,18 @@ class JoinRequest:
     request_pem: bytes
     """Certificate signing request."""
     address: str
-    """Where the node will listen; "" for the address it calls from."""
+    """The address on which the node will listen; "" means the source address of the connection."""
     port: int
     role: str = ""
-    """voter, satellite, witness; "" lets the cluster decide."""
+    """"voter", "satellite" or "witness"; "" lets the cluster decide."""
     version: int = 1
     log: str = "embedded"
-    """Who keeps the log of a cluster, as far as the node's settings say."""
+    """The log backend that the node's settings specify."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """A node of the cluster, as far as a new one needs to know it."""
+    """The details of a member that a joining node needs."""
 
     name: NodeName
     address: str
@@ -95,16 +95,16 @@ class JoinReply:
     certificate_pem: bytes
     authority_pem: bytes
     authority_key_pem: bytes | None = field(repr=False)
-    """Only for a node that becomes a voter."""
+    """The authority's private key. Only a node that becomes a voter gets it."""
     role: str
     members: tuple[Member, ...]
     log_moves: int = 0
-    """How often the cluster's log has moved."""
+    """The number of times that the cluster's log has been migrated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinRefusal:
-    """The node is not a member; ``text`` is for its user."""
+    """The node was not admitted. ``text`` is the message for its administrator."""
 
     text: str
     exit_status: int
@@ -113,17 +113,17 @@ class JoinRefusal:
 MEMBER_CODEC: Final = Codec(
     {1: Greeting, 3: JoinReply, 4: JoinRefusal}, max_bytes=JOIN_BYTES_MAX, max_items=8192
 )
-"""What a member says."""
+"""The codec for a member's messages."""
 
 NODE_CODEC: Final = Codec({2: JoinRequest}, max_bytes=REQUEST_BYTES_MAX, max_items=32)
-"""What a joining node says; the narrow limits are for those who have proved nothing."""
+"""The codec for a joining node's request. Its limits are tight because the sender is not authenticated."""
 
 
 Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
-"""Makes a node a member, durably, or raises SynodError with the reason, which the user reads verbatim."""
+"""Makes a node a member, durably, or raises SynodError with a reason that the user sees verbatim."""
 
 REACH_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""Limit of getting hold of a member, up to its greeting."""
+"""The timeout for connecting to a member and receiving its greeting."""
 
 _HINT: Final = "; is synod.service running there, and the port open?"
 _REASONS: Final[dict[int, type[SynodError]]] = {
@@ -137,7 +137,7 @@ _REASONS: Final[dict[int, type[SynodError]]] = {
 
 
 class JoinService:
-    """A member's side; ``serve`` goes to the stream server."""
+    """The member's side of the protocol. Pass ``serve`` to the stream server."""
 
     def __init__(self, authority_pem: bytes, authorize: Authorize) -> None:
         self._greeting = _frame(MEMBER_CODEC, Greeting(authority_pem=authority_pem))
@@ -158,7 +158,7 @@ class JoinService:
             writer.write(_frame(MEMBER_CODEC, answer))
             await writer.drain()
             writer.close()
-            with contextlib.suppress(OSError):  # the node hangs up as soon as it has read the answer
+            with contextlib.suppress(OSError):  # the node disconnects as soon as it has read the reply
                 await writer.wait_closed()
         except (MalformedError, EOFError) as error:
             raise ConnectionAbortedError(f"the peer violated the protocol: {error}") from None
@@ -166,7 +166,7 @@ class JoinService:
             writer.transport.abort()
 
     async def _answer(self, request: object, caller: str) -> JoinReply:
-        assert isinstance(request, JoinRequest)  # the codec knows nothing else
+        assert isinstance(request, JoinRequest)  # the codec has no other type
         if not is_node_name(request.node):
             raise RefusedError(f"'{request.node:.80}' is not a valid node name; use the short host name")
         if not 1 <= request.port <= 0xFFFF:
@@ -176,7 +176,7 @@ class JoinService:
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class JoinParameters:
-    """What a node asks for when it joins."""
+    """The token, request and key with which a node joins."""
 
     token: Token
     request: JoinRequest
@@ -193,11 +193,12 @@ async def join(
     timeout_usec: Usec = JOIN_USEC,
     now: datetime.datetime | None = None,
 ) -> JoinReply:
-    """Return what makes this node a member of the cluster that the member at ``host`` belongs to.
+    """Join the cluster of the member at ``host``, and return that member's reply.
 
-    Raises SynodError with one line: when nobody is reached within ``reach``, when it is somebody else than a
-    member of the token's cluster, when the cluster refuses (with its words and exit status), and
-    IndefiniteError when it does not answer within ``timeout_usec`` although it may have agreed.
+    Raises SynodError with a one-line message if no member is reached within ``reach``, if the other end is
+    not a member of the token's cluster, or if the cluster refuses (with the cluster's message and exit
+    status). Raises IndefiniteError if there is no reply within ``timeout_usec``: the node may have been
+    added.
     """
     place = f"{host} port {port}"
     async with contextlib.AsyncExitStack() as stack:
@@ -230,7 +231,7 @@ async def _call(
         )
     except ssl.SSLError:
         raise _no_member(place) from None
-    except OSError:  # also a member that has too many callers
+    except OSError:  # this also happens if the member has too many connections
         raise SynodError(f"{place} closed the connection; check address and port, and try again") from None
     try:
         if writer.get_extra_info("ssl_object").selected_alpn_protocol() != ALPN_JOIN:

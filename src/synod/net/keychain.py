@@ -11,7 +11,7 @@ are ordered by generation and then by the id of their first key, so all nodes co
 whatever order they receive them.
 
 Disk and wire use the same encoding: tags are never reused, and new fields go last with a default
-(architecture, decision 16).
+(see base/codec.py).
 """
 
 import secrets
@@ -25,16 +25,16 @@ from synod.net.files import read_file, write_file
 from synod.net.sealed import SECRET_BYTES, GossipKey, Keyring
 
 KEYS_BYTES_MAX: Final = 1 << 10
-"""Two keys take a tenth of it."""
+"""The largest encoded ring. Two keys take a tenth of this."""
 FOUNDED: Final = 1
-"""Generation of the ring that a cluster is founded with."""
+"""The generation of a new cluster's ring."""
 GENERATION_MAX: Final = 1 << 62
-"""Out of reach; and a ring that claims more could never be replaced."""
+"""The bound on generations. It is never reached, and a ring that claimed more could never be replaced."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyRow:
-    """One key."""
+    """A key of the ring."""
 
     id: int
     secret: bytes = field(repr=False)
@@ -42,13 +42,13 @@ class KeyRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyRing:
-    """All keys that are accepted, the one that seals first."""
+    """All accepted keys. The first is the primary key, which encrypts outgoing packets."""
 
     generation: int
-    """Grows with every change."""
+    """Increases with every change of the ring."""
     keys: tuple[KeyRow, ...]
     removal: int = 0
-    """Index of the last removal of a member before the key was made that seals."""
+    """The log index of the last removal of a member before the primary key was created."""
 
 
 _CODEC: Final = Codec({1: KeyRing}, max_bytes=KEYS_BYTES_MAX, max_items=16)
@@ -60,7 +60,7 @@ def encode_keys(ring: KeyRing) -> bytes:
 
 
 def decode_keys(data: bytes) -> KeyRing:
-    """Read a ring; raise MalformedError for anything else."""
+    """Decode a ring. Raise MalformedError for any other data."""
     ring = _CODEC.decode(data)
     if not isinstance(ring, KeyRing):
         raise MalformedError(f"a {type(ring).__name__} is not a key ring")
@@ -68,12 +68,13 @@ def decode_keys(data: bytes) -> KeyRing:
 
 
 class Keychain:
-    """The newest ring that this node has heard of, on disk and in force."""
+    """The newest ring that this node has received, which is stored on disk and in use."""
 
     def __init__(self, directory: Path, cluster: str) -> None:
-        """Load the ring, or make one of generation 0; ``cluster`` is authenticated with every packet.
+        """Load the ring, or create a ring of generation 0. ``cluster`` is authenticated in each packet.
 
-        A damaged file is replaced: the peers have the ring. Raises StorageError when nothing can be written.
+        A damaged file is replaced, because the peers have the ring. Raises StorageError if the file cannot
+        be written.
         """
         self._path = directory / "gossip.key"
         self._cluster = cluster
@@ -86,30 +87,30 @@ class Keychain:
             write_file(self._path, encode_keys(ring))
         self._ring = ring
         self.keyring = keyring
-        """What seals and opens packets."""
+        """The keys in the form that Sealer and Opener use."""
 
     @property
     def generation(self) -> int:
-        """How often the ring was changed in this cluster."""
+        """The generation of the current ring."""
         return self._ring.generation
 
     @property
     def removal(self) -> int:
-        """Index of the last removal of a member that the key which seals is younger than."""
+        """The log index of the last removal of a member before the primary key was created."""
         return self._ring.removal
 
     @property
     def has_old_key(self) -> bool:
-        """Whether a key is accepted that seals no more."""
+        """Whether the previous primary key is still accepted."""
         return len(self._ring.keys) > 1
 
     @property
     def offer(self) -> bytes:
-        """What peers are told, on proved streams only."""
+        """The encoded ring, which may be sent only over authenticated streams."""
         return encode_keys(self._ring)
 
     def take(self, data: bytes) -> bool:
-        """Take what a peer tells; return whether it is in force now. Raises MalformedError for nonsense."""
+        """Adopt a peer's ring if it is newer, and return whether it was. May raise MalformedError."""
         ring = decode_keys(data)
         try:
             _keyring(ring, self._cluster)
@@ -121,12 +122,12 @@ class Keychain:
         return True
 
     def renew(self, removal: int) -> None:
-        """Seal with a new key since the removal at that index; accept the present one until ``retire``."""
+        """Create a new primary key after the removal at that index. Accept the old key until retire()."""
         present, fresh = self._ring.keys[0], new_ring(self.generation + 1)
         self._put(KeyRing(generation=fresh.generation, keys=(*fresh.keys, present), removal=removal))
 
     def retire(self) -> None:
-        """Accept only the key that seals."""
+        """Accept only the primary key from now on."""
         ring = self._ring
         self._put(KeyRing(generation=ring.generation + 1, keys=ring.keys[:1], removal=ring.removal))
 
@@ -153,7 +154,7 @@ def _age(ring: KeyRing) -> tuple[int, int]:
 
 
 def _keyring(ring: KeyRing, cluster: str) -> Keyring:
-    """Return the keys as sealing wants them; raise ValueError for a ring that no node made."""
+    """Convert a ring to a Keyring. Raise ValueError if the ring is invalid."""
     if not 0 <= ring.generation < GENERATION_MAX:
         raise ValueError(f"key ring generation {ring.generation} is out of range")
     keys = tuple(GossipKey(id=key.id, secret=key.secret) for key in ring.keys)

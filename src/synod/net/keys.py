@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node keeps to prove who it is: its key and certificate, the authority's certificate, maybe its key.
+"""A node's TLS files: its key and certificate, the authority's certificate, and a voter's authority key.
 
-Decides the file names below the caller's directory (/var/lib/synod/tls/). ``node.pem`` holds key and
-certificate together and is written last: it exists only when everything it needs does, and a renewal cannot
-leave a key beside the certificate of another.
+This module defines the file names in the caller's directory (/var/lib/synod/tls/). ``node.pem`` contains
+both the key and the certificate, and is written last. So it exists only if the other files do, and a renewal
+cannot leave a key with a certificate that does not match.
 
-Every voter holds the authority's key: otherwise the loss of one node would end all joins. It is handed over
-in the join reply, inside the authenticated channel, and only to nodes that become voters. Those could forge
-grants anyway, so the key adds little to what they are trusted with.
+Every voter has the authority's key; otherwise the loss of one node would prevent all joins. The key is sent
+in the join reply, inside the authenticated channel, and only to nodes that become voters. Voters could forge
+grants anyway, so the key adds little to the trust that they need.
 """
 
 import re
@@ -26,7 +26,7 @@ _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----\n?", re.DOTALL
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsIdentity:
-    """Everything one end of a stream needs, PEM."""
+    """The certificates and the key for one end of a stream, in PEM."""
 
     authority_pem: bytes
     """Certificate of the cluster's authority."""
@@ -36,7 +36,7 @@ class TlsIdentity:
 
     @property
     def node(self) -> NodeName:
-        """Name of this node as its certificate says; raises PeerError when it proves none."""
+        """The node's name from its certificate. Raises PeerError if the certificate is invalid."""
         return verify_peer(self.certificate_pem, self.authority_pem)
 
 

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One stream to one peer whose identity is proved: frames in, frames out, signs of life.
+"""A stream to an authenticated peer: sends and receives frames, and exchanges heartbeats.
 
-Decides when a stream is of no use any more. Refuses to know what is in a frame, and what follows from a
-loss. An asyncio protocol rather than asyncio's streams: data is noted in the loop iteration in which it
-arrives, hence a loop that stalled does not take its own delay for the silence of its peers.
+This module decides when a stream is lost. It does not interpret frames, and leaves the consequences of a
+loss to its owner. It uses an asyncio protocol and not asyncio's streams, so that data is recorded in the
+iteration of the loop in which it arrives. A stalled loop therefore does not mistake its own delay for a
+heartbeat timeout.
 """
 
 import asyncio
@@ -18,39 +19,42 @@ from synod.net.settings import StreamSettings
 from synod.net.sockets import is_answered
 
 HEARTBEAT: Final = 0
-"""Frame kind that never leaves this layer. The first one also says: I have accepted you."""
+"""The frame kind of a heartbeat, which is not passed to the owner. The first confirms the connection."""
 
 
 SILENCE: Final = "no heartbeat"
-"""How the reason of a loss begins when nothing came any more; any other shows a machine that lives."""
+"""The prefix of the reason for a heartbeat timeout. Any other reason implies that the machine is running."""
 
 
 NEARLY: Final = 0.85
-"""Share of its interval after which a heartbeat goes with others, or when the loop is awake anyway."""
+"""The fraction of its interval after which a heartbeat is sent early, if the loop is awake anyway."""
 
 
 UNANSWERED_MAX: Final = 9
-"""Looks in a row without an answer of the peer's kernel, 0.23 s: by then TCP has repeated a lost packet."""
+"""Consecutive checks without a TCP acknowledgement before a peer is doubted.
+
+They take 0.23 s, by which time TCP has retransmitted a lost segment.
+"""
 
 
 class LinkOwner(Protocol):
-    """Who is told of what happens on a link."""
+    """The receiver of a link's events."""
 
     def link_confirmed(self, link: "PeerLink") -> None:
-        """Note that the first frame has arrived: the peer has accepted this side."""
+        """Handle the arrival of the first frame, which shows that the peer has accepted this node."""
 
     def link_received(self, link: "PeerLink", kind: int, data: bytes) -> None:
-        """Take a frame other than a heartbeat, in order."""
+        """Handle a frame other than a heartbeat. Frames arrive in order."""
 
     def link_doubted(self, link: "PeerLink") -> None:
-        """Note that the peer's machine has ceased to answer, which may pass."""
+        """Handle that the peer's kernel has stopped acknowledging data, which may be temporary."""
 
     def link_closed(self, link: "PeerLink", reason: str) -> None:
-        """Note that it is over; said once."""
+        """Handle the end of the link. This is called once."""
 
 
 class PeerLink(asyncio.Protocol):
-    """A stream to ``peer``, open from the moment it is made until ``link_closed``."""
+    """A stream to ``peer``, which is open from its creation until ``link_closed``."""
 
     def __init__(
         self,
@@ -74,15 +78,15 @@ class PeerLink(asyncio.Protocol):
 
     @property
     def heard(self) -> float:
-        """Loop time at which the peer last showed a sign of life."""
+        """The loop time at which data last arrived from the peer."""
         return self._heard
 
     def send(self, kind: int, data: bytes) -> bool:
-        """Queue a frame and return True.
+        """Queue a frame, and return whether it was queued.
 
-        Never blocks and never drops one frame out of many: when the queue is full the whole link is closed
-        and False is returned, because a peer that resynchronises is right again, and one that missed a
-        message is not. Raises TooLargeError for a frame no peer would accept.
+        Never blocks, and never drops a single frame. If the queue is full, the whole link is closed: a peer
+        recovers from a lost connection by resynchronising, but cannot detect a missing message. Raises
+        TooLargeError if the frame exceeds the size limit.
         """
         frame = encode_frame(kind, data, self._settings.frame_bytes_max)
         if self._is_closed:
@@ -96,11 +100,11 @@ class PeerLink(asyncio.Protocol):
         return True
 
     def check(self, heartbeat_usec: Usec) -> float:
-        """Send a heartbeat when idle, close when the peer is silent; return when to look again."""
+        """Send a heartbeat if idle, and close the link on a timeout. Return the time of the next check."""
         now, interval = self._now(), heartbeat_usec / USEC_PER_SEC
         stall = self._settings.stall_usec / USEC_PER_SEC
         if now - self._checked > interval + stall / 4:
-            # This loop slept, and with it the reading: give the peer one more interval to be heard.
+            # This loop stalled and read nothing, so give the peer one more interval.
             self._heard = max(self._heard, now - stall)
         passed, self._checked = now - self._checked, now
         if now - self._heard > interval + stall:
@@ -114,16 +118,16 @@ class PeerLink(asyncio.Protocol):
         return min(self._sent, self._heard + stall) + interval
 
     def _look_for_answers(self, passed: float) -> None:
-        """Doubt the peer when its kernel has not answered for some looks."""
+        """Report the peer as doubted after UNANSWERED_MAX checks without a TCP acknowledgement."""
         if is_answered(self._transport.get_extra_info("socket"), passed):
             self._unanswered = 0
             return
-        self._unanswered += 1  # looks, not time: a loop that stood still has sent nothing to be answered
+        self._unanswered += 1  # Count checks, not time: a stalled loop has sent nothing to be acknowledged.
         if self._unanswered == UNANSWERED_MAX:
             self._owner.link_doubted(self)
 
     def close(self, reason: str) -> None:
-        """End the link at once, whatever is queued."""
+        """Abort the link immediately, and discard the queued frames."""
         if self._is_closed:
             return
         self._is_closed = True
@@ -131,12 +135,12 @@ class PeerLink(asyncio.Protocol):
         self._owner.link_closed(self, reason)
 
     def close_when_sent(self) -> None:
-        """End the link once the queue is empty, if the peer reads it soon; it counts as closed already."""
+        """Close the link after sending the queue, if the peer reads it soon. The owner is not notified."""
         self._is_closed = True
         self._transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """Note life, hand out whole frames."""
+        """Record the arrival time, and pass complete frames to the owner."""
         self._heard = self._now()
         try:
             frames = self._decoder.feed(data)
@@ -153,10 +157,10 @@ class PeerLink(asyncio.Protocol):
                 self._owner.link_received(self, kind, payload)
 
     def eof_received(self) -> bool:
-        """Take the end of one direction for the end of both."""
+        """Close the link when the peer closes its direction."""
         self.close("the peer closed the connection")
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Note that the connection broke."""
+        """Close the link because the connection broke."""
         self.close("the connection broke" if exc is None else f"the connection broke: {exc}")

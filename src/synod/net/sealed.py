@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Packets that only members can write and read, each accepted once, by the one it was meant for.
+"""Authenticated encryption of packets between members, with protection against replays.
 
-Decides who is believed to have sent a packet. Refuses to know what is in it, and where keys come from.
+Only members can create and read a packet, and only its intended receiver accepts it, once. This module does
+not interpret payloads; keychain.py provides the keys.
 
-AES-256-GCM (NIST SP 800-38D) fails when a key meets a nonce twice, and one key of a whole cluster with
-random nonces comes near that within days. Hence every sender derives a key of its own (HKDF, RFC 5869) from
-the cluster's key, its name and its session, and counts: no pair ever repeats. A session is the life of one
-Sealer, not of a boot, because an agent that restarts counts from the beginning again.
+AES-256-GCM (NIST SP 800-38D) is insecure if a nonce is reused with the same key. With a single key for the
+cluster and random nonces, that risk would become relevant within days. So each sender derives its own key
+(HKDF, RFC 5869) from the cluster's key, its name and its session, and uses a counter as the nonce. A session
+is the lifetime of a Sealer and not a boot, because a restarted agent resets its counter.
 
-Layout, integers big-endian: version (1), key (4), sequence (8), session (16), length of the name (1), name,
-ciphertext with its tag (16). All before the ciphertext is authenticated, and so are two things that do not
-travel: the receiver's name, or a packet to one could be replayed to another, and the cluster's name.
+Layout, with sizes in bytes and big-endian integers: version (1), key id (4), sequence (8), session (16),
+length of the name (1), name, ciphertext with its tag (16). The header is authenticated, and so are two
+values that are not transmitted: the cluster's name, and the receiver's name, so that a packet cannot be
+replayed to another node.
 """
 
 import os
@@ -30,14 +32,14 @@ from synod.base.codec import TooLargeError
 from synod.base.ids import NodeName, is_node_name
 
 SECRET_BYTES: Final = 32
-"""Of the cluster's key: as many as AES-256 takes."""
+"""The size of a cluster key, as AES-256 requires."""
 
 SESSION_BYTES: Final = 16
 KEYS_MAX: Final = 2
-"""The one in use, and the one before it or after it."""
+"""The most keys in a ring: the primary key, and its predecessor or successor."""
 
 WINDOW: Final = 1024
-"""How far below the highest sequence number one may still arrive: packets overtake by far less."""
+"""How far below the highest sequence number a packet is still accepted. Real reordering is far less."""
 
 _VERSION: Final = 1
 _HEADER = struct.Struct(f">BIQ{SESSION_BYTES}sB")
@@ -46,10 +48,10 @@ _NAME_BYTES_MAX: Final = 63
 _PURPOSE: Final = b"synod gossip 1\0"
 
 OVERHEAD_BYTES_MAX: Final = _HEADER.size + _NAME_BYTES_MAX + _TAG_BYTES
-"""What sealing adds, for the longest name."""
+"""The bytes that sealing adds, for the longest name."""
 
 PACKET_BYTES_MAX: Final = 1400
-"""Largest sealed packet: with all headers still below any usual MTU, so it never travels in pieces."""
+"""The largest sealed packet. With all headers it is below any usual MTU, so it is not fragmented."""
 
 PAYLOAD_BYTES_MAX: Final = PACKET_BYTES_MAX - OVERHEAD_BYTES_MAX
 """Largest payload, whatever the sender's name."""
@@ -60,7 +62,7 @@ class GossipKey:
     """A key of the cluster, known to its members only."""
 
     id: int
-    """Names it in packets, 32 bits; a new key has a new one."""
+    """The 32-bit id of the key in packets. A new key has a new id."""
     secret: bytes = field(repr=False)
 
     def __post_init__(self) -> None:
@@ -70,16 +72,16 @@ class GossipKey:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Keyring:
-    """The keys of one cluster.
+    """The keys of a cluster.
 
-    To rotate: add the new key behind the present one everywhere, then put it first everywhere, then drop the
-    old one. At each step every packet is understood by all who are at most one step away.
+    To rotate: add the new key after the current key on all nodes, then make it the first key on all nodes,
+    then drop the old key. Nodes that are at most one step apart can read each other's packets.
     """
 
     label: str
     """Name of the cluster."""
     keys: tuple[GossipKey, ...]
-    """The first seals, all open."""
+    """The first key encrypts, and all keys decrypt."""
 
     def __post_init__(self) -> None:
         ids = [key.id for key in self.keys]
@@ -92,39 +94,39 @@ class Keyring:
 
 
 class Rejection(StrEnum):
-    """Why a packet is not believed."""
+    """The reason why a packet is rejected."""
 
     MALFORMED = "malformed"
     UNKNOWN_SENDER = "unknown sender"
     UNKNOWN_KEY = "unknown key"
     OLD_SESSION = "old session"
     REPLAYED = "replayed"
-    """Or so late that it cannot be told from that."""
+    """A duplicate, or a packet too old for the replay window."""
     FORGED = "forged"
-    """Or of another cluster, or meant for another receiver."""
+    """Authentication failed. The packet may also be for another cluster or another receiver."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Opened:
-    """What a member said."""
+    """The sender and the payload of an authenticated packet."""
 
     sender: NodeName
     payload: bytes
 
 
 def new_session() -> bytes:
-    """Return a session that is newer than all before on this machine, and never that of another sender.
+    """Return a unique session id that is newer than all earlier ids of this machine.
 
-    The time comes first, so that bytes compare like ages; see ``Opener.forget`` for clocks set back.
+    The id begins with the time, so ids sort by age. See ``Opener.forget`` for a clock that was set back.
     """
     return struct.pack(">Q", time.time_ns() // 1000) + os.urandom(SESSION_BYTES - 8)
 
 
 class Sealer:
-    """Seals what this node sends, from one session."""
+    """Encrypts this node's packets, within one session."""
 
     def __init__(self, keyring: Keyring, node: NodeName, session: bytes) -> None:
-        """``session`` comes from ``new_session`` and is used for nothing else, ever."""
+        """``session`` must come from ``new_session``, and must never be reused."""
         if not is_node_name(node) or len(session) != SESSION_BYTES:
             raise ValueError(f"a sealer needs a node name and a session id of {SESSION_BYTES} bytes")
         self._node = node
@@ -133,7 +135,7 @@ class Sealer:
         self.set_keyring(keyring)
 
     def set_keyring(self, keyring: Keyring) -> None:
-        """Seal with another key from now on; the count goes on."""
+        """Use another keyring from now on. The sequence numbers continue."""
         self._keyring = keyring
         self._cipher = _cipher(keyring.keys[0], self._node, self._session)
 
@@ -150,7 +152,7 @@ class Sealer:
 
 
 class Opener:
-    """Opens what others sent to this node; total: any bytes yield Opened or a Rejection."""
+    """Decrypts packets for this node. Any input yields Opened or a Rejection, never an exception."""
 
     def __init__(self, keyring: Keyring, node: NodeName) -> None:
         self._keyring = keyring
@@ -158,27 +160,27 @@ class Opener:
         self._senders: dict[NodeName, _Session | None] = {}
 
     def set_keyring(self, keyring: Keyring) -> None:
-        """Accept these keys from now on; what was received stays received."""
+        """Accept these keys from now on. The replay windows are kept."""
         self._keyring = keyring
         for session in self._senders.values():
             if session is not None:
                 session.ciphers.clear()
 
     def set_senders(self, names: Iterable[NodeName]) -> None:
-        """Believe exactly these nodes from now on; this node itself is skipped."""
+        """Accept packets from exactly these nodes from now on, except for this node itself."""
         self._senders = {name: self._senders.get(name) for name in names if name != self._node}
 
     def forget(self, sender: NodeName) -> None:
-        """Accept any session of a sender next, also an older one.
+        """Accept any session in the sender's next packet, even an older session.
 
-        For when the sender is proved to be there by other means, as by a new stream: its clock may have been
-        set back between two starts.
+        Call this when the sender is authenticated by other means, such as a new stream. Its clock may have
+        been set back between two starts.
         """
         if sender in self._senders:
             self._senders[sender] = None
 
     def open(self, packet: bytes) -> Opened | Rejection:
-        """Return what a packet says and who says it, or why not."""
+        """Return the sender and the payload of a packet, or the reason for its rejection."""
         parsed = _parse(packet)
         if parsed is None:
             return Rejection.MALFORMED
@@ -201,7 +203,7 @@ class Opener:
             payload = cipher.decrypt(_nonce(sequence), packet[body:], bound)
         except InvalidTag:
             return Rejection.FORGED
-        # Only now: nothing that is not proved may change what is remembered.
+        # Update the state only now: an unauthenticated packet must not change it.
         session.ciphers[key_id] = cipher
         session.window.mark(sequence)
         self._senders[name] = session
@@ -209,29 +211,29 @@ class Opener:
 
 
 class ReplayWindow:
-    """Which sequence numbers were seen, as RFC 4303 (3.4.3) does it."""
+    """The sequence numbers that were received, as in RFC 4303, section 3.4.3."""
 
     def __init__(self) -> None:
         self._highest = 0
         self._seen = 0  # bit n: highest - n
 
     def is_fresh(self, sequence: int) -> bool:
-        """Return whether a number was not seen, and is not too old to tell."""
+        """Return whether a number is new, and not too old for the window."""
         age = self._highest - sequence
         return age < 0 or (age < WINDOW and not self._seen >> age & 1)
 
     def mark(self, sequence: int) -> None:
-        """Note a fresh number as seen."""
+        """Record a new number as received."""
         ahead = sequence - self._highest
         if ahead > 0:
-            # A jump beyond the window forgets all of it; shifting that far would only take memory.
+            # A jump beyond the window clears it. Shifting that far would only waste memory.
             self._seen = (self._seen << ahead if ahead < WINDOW else 0) & ((1 << WINDOW) - 1)
             self._highest = sequence
         self._seen |= 1 << self._highest - sequence
 
 
 class _Session:
-    """What is remembered of one life of a sender."""
+    """The replay window and the derived keys of a sender's session."""
 
     def __init__(self, session_id: bytes) -> None:
         self.id = session_id
@@ -240,7 +242,7 @@ class _Session:
 
 
 def _parse(packet: bytes) -> tuple[NodeName, int, int, bytes, int] | None:
-    """Return sender, key, sequence, session and where the ciphertext begins; None for what is no packet."""
+    """Return sender, key id, sequence, session and ciphertext offset, or None if malformed."""
     if not _HEADER.size < len(packet) <= PACKET_BYTES_MAX:
         return None
     version, key_id, sequence, session_id, length = _HEADER.unpack_from(packet)
@@ -261,5 +263,5 @@ def _nonce(sequence: int) -> bytes:
 
 
 def _bound(header: bytes, receiver: NodeName, label: str) -> bytes:
-    """Return what is authenticated beside the payload; a name holds no NUL, so its end is known."""
+    """Return the associated data. A node name contains no NUL, so the fields are unambiguous."""
     return header + receiver.encode() + b"\0" + label.encode()

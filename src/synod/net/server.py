@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The listening socket: admits connections, runs the TLS handshake, and passes them on.
 
-The server does not know the members. A caller with a certificate of the authority goes to ``accept_peer``,
-and a caller that asks to join goes to ``accept_join``. From any other caller nothing is read beyond the
+The server does not know the members. A client with a certificate of the authority goes to ``accept_peer``,
+and a client that requests to join goes to ``serve_join``. From any other client nothing is read beyond the
 handshake, and plain text is never interpreted.
 
 Unauthenticated connections are limited in time and number. Unknown addresses share one limit, which no
-single address can exhaust. Addresses of known nodes have their own, so a flood cannot keep members apart.
+single address can exhaust. Addresses of known nodes have their own limits, so a flood cannot keep members
+from connecting.
 """
 
 import asyncio
@@ -24,24 +25,24 @@ from synod.net.tls import ALPN_JOIN, ALPN_PEER, peer_of, server_context
 
 _BACKLOG: Final = 256
 _PAUSE_SEC: Final = 0.1
-"""Wait when the process has no descriptor left."""
+"""How long to stop accepting when the process has no file descriptor left."""
 _SHUTDOWN_SEC: Final = 1.0
 
 _JOIN_BUFFER_BYTES: Final = 64 << 10
 
 
 class Admission:
-    """Counts unproven connections by source address."""
+    """Counts unauthenticated connections by source address."""
 
     def __init__(self, *, total_max: int, per_address_max: int) -> None:
-        """Allow strangers ``total_max`` connections, and every single address ``per_address_max``."""
+        """Allow ``total_max`` connections from unknown addresses, and ``per_address_max`` per address."""
         self._total_max = total_max
         self._per_address_max = per_address_max
         self._known: frozenset[str] = frozenset()
         self._open: dict[str, int] = {}
 
     def set_known(self, addresses: Iterable[str]) -> None:
-        """Tell which addresses are those of nodes."""
+        """Set the addresses of the known nodes."""
         self._known = frozenset(addresses)
 
     @property
@@ -50,7 +51,7 @@ class Admission:
         return sum(self._open.values())
 
     def admit(self, address: str) -> bool:
-        """Return whether a connection from that address may begin its handshake; if so it counts."""
+        """Return whether a connection from that address may begin its handshake, and count it if so."""
         count = self._open.get(address, 0)
         if count >= self._per_address_max:
             return False
@@ -62,7 +63,7 @@ class Admission:
         return True
 
     def release(self, address: str) -> None:
-        """Tell that an admitted connection has proved who it is, or is gone."""
+        """Stop counting an admitted connection, because it is authenticated or closed."""
         count = self._open[address] - 1
         if count:
             self._open[address] = count
@@ -71,15 +72,15 @@ class Admission:
 
 
 class Acceptor(Protocol):
-    """Who takes over the connections."""
+    """The receiver of the server's connections."""
 
     def accept_peer(
         self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
     ) -> asyncio.Protocol:
-        """Return the protocol that goes on with a proved peer; raise PeerError to refuse it."""
+        """Return the protocol for an authenticated peer's connection. Raise PeerError to refuse it."""
 
     def refused(self, address: str, reason: str) -> None:
-        """Note that a caller was turned away."""
+        """Handle the report that a connection was refused."""
 
 
 Joining = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -97,7 +98,10 @@ class StreamServer:
         settings: StreamSettings,
         serve_join: JoinHandler | None = None,
     ) -> None:
-        """Prepare; ``serve_join`` None turns joining nodes away. Raises PeerError for a broken identity."""
+        """Prepare the server. Without ``serve_join`` it refuses joining nodes.
+
+        Raises PeerError if the identity is invalid.
+        """
         self.admission = Admission(
             total_max=settings.strangers_max, per_address_max=settings.strangers_per_address_max
         )
@@ -111,17 +115,17 @@ class StreamServer:
 
     @property
     def port(self) -> int:
-        """The port that is listened on; meaningful once started."""
+        """The listening port. Valid only after start()."""
         assert self._socket is not None
         return int(self._socket.getsockname()[1])
 
     def replace_identity(self, identity: TlsIdentity) -> None:
-        """Use another certificate for the connections to come; raise PeerError for a broken one."""
+        """Use another certificate for new connections. Raise PeerError if the identity is invalid."""
         self._context = server_context(identity)
         self._authority_pem = identity.authority_pem
 
     def start(self, address: str, port: int) -> None:
-        """Listen, "" meaning everywhere; raise SynodError when that is not possible."""
+        """Listen; "" means all addresses. Raise SynodError on failure."""
         is_dual = address in ("", "::") and socket.has_dualstack_ipv6()
         family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
         try:
@@ -134,7 +138,7 @@ class StreamServer:
         self._resume()
 
     async def stop(self) -> None:
-        """Stop listening and end the handshakes under way; connections handed on are not touched."""
+        """Stop listening, and cancel handshakes and joins. Established streams are not affected."""
         if self._socket is not None:
             asyncio.get_running_loop().remove_reader(self._socket)
             self._socket.close()
@@ -149,14 +153,14 @@ class StreamServer:
             asyncio.get_running_loop().add_reader(self._socket, self._accept, self._socket)
 
     def _accept(self, listener: socket.socket) -> None:
-        """Take one caller per iteration of the loop, so that a flood of them leaves room for the rest."""
+        """Accept one connection per iteration of the loop, so that a flood does not starve other work."""
         loop = asyncio.get_running_loop()
         try:
             connection, source = listener.accept()
         except (BlockingIOError, ConnectionAbortedError):
             return
         except OSError as error:
-            # No descriptor or memory left: accept(2) would fail again at once, for as long as that lasts.
+            # Out of descriptors or memory. Pause, because accept(2) would fail again immediately.
             loop.remove_reader(listener)
             loop.call_later(_PAUSE_SEC, self._resume)
             self._acceptor.refused("-", f"cannot accept connections: {explain(error)}")
@@ -172,7 +176,7 @@ class StreamServer:
         task.add_done_callback(self._welcoming.discard)
 
     async def _welcome(self, connection: socket.socket, address: str) -> None:
-        """Take one caller through the handshake and, when it joins, through all of its stay."""
+        """Run the handshake of a connection and, for a joining node, the whole join."""
         inbound = _Inbound(self)  # kept here, because uvloop returns its own protocol instead
         try:
             tune(connection, self._settings.user_timeout_usec)
@@ -203,7 +207,7 @@ class StreamServer:
             self._acceptor.refused(address, f"joining failed: {explain(error)}")
 
     def take(self, transport: asyncio.Transport) -> "Joining | None":
-        """Hand over a connection whose handshake is done; raise PeerError for one that nobody wants."""
+        """Pass on a connection after its handshake. Raise PeerError to refuse it."""
         stream = transport.get_extra_info("ssl_object")
         protocol = stream.selected_alpn_protocol()
         if protocol == ALPN_PEER:
@@ -216,7 +220,7 @@ class StreamServer:
 
 
 class _Inbound(asyncio.Protocol):
-    """Stands in until the handshake says who called."""
+    """The temporary protocol of an incoming connection, until the handshake identifies the client."""
 
     def __init__(self, server: StreamServer) -> None:
         self.joining: Joining | None = None
@@ -224,8 +228,8 @@ class _Inbound(asyncio.Protocol):
         self._server = server
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # Here and not after the await in _welcome: what arrives in between would be lost.
-        stream = cast(asyncio.Transport, transport)  # uvloop's has no class in common with it
+        # Switch protocols here, not after the await in _welcome: data that arrives in between would be lost.
+        stream = cast(asyncio.Transport, transport)  # uvloop's transport is not a subclass
         try:
             self.joining = self._server.take(stream)
         except PeerError as error:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Every number that streams depend on, in one place; the defaults suit a local network."""
+"""The timeouts and limits of streams. The defaults suit a local network."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -8,15 +8,15 @@ from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.net.frames import FRAME_BYTES_MAX
 
 HEARTBEAT_USEC: Final = Usec(125 * USEC_PER_MSEC)
-"""With the stall: a silent peer is lost after 0.63 s, so that a fenced failover ends within a second."""
+"""With STALL_USEC, a silent peer is lost after 0.63 s, so a takeover by fencing ends within a second."""
 CALM_HEARTBEAT_USEC: Final = Usec(275 * USEC_PER_MSEC)
-"""Where every failover waits for a lease: so seldom that the log's own heartbeats take their place."""
+"""The interval if every takeover waits for a lease. It is long enough that the log's heartbeats suffice."""
 STALL_USEC: Final = Usec(500 * USEC_PER_MSEC)
-"""Less would take a machine for dead whose scheduler or disk stalls."""
+"""A shorter time would report a machine as lost when its scheduler or disk stalls."""
 CHECK_USEC: Final = Usec(25 * USEC_PER_MSEC)
-"""Between two looks at all streams: what a silence may last longer than it should."""
+"""The shortest interval between checks of all streams. A timeout may be detected this much later."""
 DIAL_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""Room for one lost SYN, which Linux repeats after 1 s."""
+"""Allows for one lost SYN, which Linux retransmits after 1 s."""
 HANDSHAKE_USEC: Final = Usec(5 * USEC_PER_SEC)
 JOIN_USEC: Final = Usec(30 * USEC_PER_SEC)
 """A join waits for a commit, and may have to wait for an election first."""
@@ -27,35 +27,36 @@ USER_TIMEOUT_USEC: Final = Usec(3 * USEC_PER_SEC)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamSettings:
-    """Limits and times of streams."""
+    """The limits and timeouts of streams."""
 
     heartbeat_usec: Usec = HEARTBEAT_USEC
-    """A side that sent nothing for that long, or nearly, sends a heartbeat."""
+    """A node sends a heartbeat when it has sent nothing for about this long."""
     stall_usec: Usec = STALL_USEC
-    """A peer whose heartbeat is later than this is lost; noticed at the next check."""
+    """A peer whose heartbeat is overdue by this time is lost. The next check detects that."""
     check_usec: Usec = CHECK_USEC
-    """Between two looks at all streams at the least: one is had when a stream wants it, not sooner."""
+    """The shortest interval between checks of all streams. A check runs only when a stream needs it."""
     is_doubting: bool = False
-    """Whether a peer is doubted whose kernel ceases to answer, long before it is lost; all streams are
-    looked at every ``check_usec`` then.
+    """Whether to report a peer whose kernel stops acknowledging data, long before it is lost.
+
+    All streams are then checked every ``check_usec``.
     """
     dial_usec: Usec = DIAL_USEC
-    """Limit of connecting and the handshake together."""
+    """The timeout for connecting and the handshake together."""
     handshake_usec: Usec = HANDSHAKE_USEC
-    """What a caller may take to prove who it is."""
+    """The timeout for the handshake of an incoming connection."""
     join_usec: Usec = JOIN_USEC
-    """What a join may take in all."""
+    """The timeout for a whole join."""
     backoff_usec_min: Usec = BACKOFF_USEC_MIN
-    """Wait before the second attempt to connect; every failure doubles it."""
+    """The delay before the second attempt to connect. Every failure doubles it."""
     backoff_usec_max: Usec = BACKOFF_USEC_MAX
-    """Where doubling ends. A random part of up to half is taken off, so that nodes do not align."""
+    """The longest delay. Each delay is randomly shortened by up to half, so that nodes do not align."""
     user_timeout_usec: Usec = USER_TIMEOUT_USEC
     """TCP_USER_TIMEOUT of tcp(7): data not acknowledged for that long ends the connection."""
     frame_bytes_max: int = FRAME_BYTES_MAX
-    """Kind and payload of the largest frame, sent or received."""
+    """The limit on kind and payload of a frame, sent or received."""
     queue_bytes_max: int = 2 * FRAME_BYTES_MAX
-    """What may wait for one peer; at least one frame, or the largest could never be sent."""
+    """The limit on the send queue of a peer. It must be large enough for the largest frame."""
     strangers_max: int = 64
-    """Connections from unknown addresses that have not proved who they are."""
+    """The most unauthenticated connections from all unknown addresses."""
     strangers_per_address_max: int = 16
-    """Such connections from any single address."""
+    """The most unauthenticated connections from any single address."""

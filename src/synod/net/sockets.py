@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""TCP sockets as streams want them, and what went wrong with them in words."""
+"""Connects and configures TCP sockets for streams, and describes their errors."""
 
 import asyncio
 import os
@@ -11,13 +11,13 @@ from typing import Final
 from synod.base.usec import USEC_PER_MSEC, Usec
 
 _INFORMATION: Final = struct.Struct("=24x I 28x I")
-"""Of struct tcp_info in linux/tcp.h: tcpi_unacked, segments, and tcpi_last_ack_recv, milliseconds."""
+"""Two fields of struct tcp_info (linux/tcp.h): tcpi_unacked in segments, and tcpi_last_ack_recv in ms."""
 
 
 async def connect(host: str, port: int, user_timeout: Usec) -> socket.socket:
-    """Return a connected socket, tuned; tries all addresses of ``host`` in turn. Raises OSError.
+    """Return a connected and configured socket, trying each address of ``host``. May raise OSError.
 
-    Takes as long as the kernel does: the caller limits the time.
+    There is no timeout other than the kernel's, so the caller must limit the time.
     """
     loop = asyncio.get_running_loop()
     failure = OSError("no address")
@@ -39,18 +39,18 @@ async def connect(host: str, port: int, user_timeout: Usec) -> socket.socket:
 
 
 def tune(connection: socket.socket, user_timeout: Usec) -> None:
-    """Set what tcp(7) offers against delay and against peers that vanished."""
+    """Set TCP_NODELAY against delays, and TCP_USER_TIMEOUT against vanished peers; see tcp(7)."""
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, user_timeout // USEC_PER_MSEC)
 
 
 def is_answered(connection: socket.socket | None, seconds: float) -> bool:
-    """Whether the peer's kernel has acknowledged something within ``seconds``, or there is nothing to.
+    """Whether the peer's kernel has acknowledged data within ``seconds``, or nothing is unacknowledged.
 
-    A machine that is merely busy answers: its kernel does so before any process runs.
+    A busy machine still acknowledges data, because its kernel does so without running any process.
     """
     if connection is None or connection.fileno() < 0:
-        return True  # closed a moment ago, in asyncio's two ways to say so; the link is about to be told
+        return True  # Just closed (asyncio shows that in both ways). The link is about to be notified.
     information = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _INFORMATION.size)
     unacknowledged, last_msec = _INFORMATION.unpack(information)
     return bool(unacknowledged == 0 or last_msec < seconds * 1000)
@@ -59,7 +59,7 @@ def is_answered(connection: socket.socket | None, seconds: float) -> bool:
 def explain(error: OSError) -> str:
     """Return the reason of a failed connection in lower case, without numbers and addresses."""
     if isinstance(error, ssl.SSLError):
-        # Those that Python raises by itself carry no reason at all.
+        # An SSLError that Python raises by itself has no ``reason``.
         return str(getattr(error, "reason", None) or error).replace("_", " ").lower()
     if isinstance(error, socket.gaierror):
         return str(error.strerror).lower()

@@ -1,23 +1,23 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Streams to all peers: one connection for every pair of nodes, kept up for as long as both are members.
+"""Streams to all peers: one connection for each pair of nodes, kept up while both are members.
 
-Decides who connects to whom, when again, and which connection is the one. Refuses to know what is said.
+This module decides which node connects, when it retries, and which connection is current. It does not
+interpret messages.
 
-Laws
-- Of two nodes the one with the smaller name opens the connection, so that there is never a second one to
-choose
-  from. The other knocks when it misses the connection: it proves who it is, hangs up, and is called back at
-  once. A restarted node is therefore in touch after two handshakes, whichever of the two it is.
-- ``on_connected`` and ``on_lost`` of a peer alternate; ``on_message`` comes between them only. A loss is
-told at
-  once and exactly once; everything queued is lost with it. After ``on_connected`` both sides start afresh.
-- Frames arrive in the order sent, or the connection is lost: none is dropped alone.
-- A connection counts when the first frame of the other side has arrived. In TLS 1.3 the caller has finished
-its
-  handshake before the called has looked at its certificate.
-- A newer proved connection of the same peer replaces the older one, which is half open at best.
-- Only who ``is_allowed`` by name and certificate gets a connection; ``set_peers`` asks again for all of
-them.
+Invariants:
+
+- The node with the smaller name opens the connection, so there are never two to choose from. When the other
+  node lacks a connection, it *knocks*: it connects, authenticates and disconnects, and is called back
+  immediately. So a restarted node is connected after at most two handshakes.
+- ``on_connected`` and ``on_lost`` alternate for each peer, and ``on_message`` comes only between them. A
+  loss is reported immediately and exactly once, and all queued frames are lost with it. After
+  ``on_connected``, both sides start without any state from earlier connections.
+- Frames arrive in the order sent, or the connection is lost. A single frame is never dropped.
+- A connection is confirmed when the first frame from the other side arrives. The handshake is not enough,
+  because in TLS 1.3 the client finishes before the server has checked its certificate.
+- A newer confirmed connection from the same peer replaces the older connection, which is at best half open.
+- A peer gets a connection only if ``is_allowed`` accepts its name and certificate. ``set_peers`` checks all
+  connections again.
 """
 
 import asyncio
@@ -43,22 +43,22 @@ IsAllowed = Callable[[NodeName, str], bool]
 
 
 class StreamEvents(Protocol):
-    """What the owner of a pool is told; called from the event loop, and must not block."""
+    """The callbacks of a pool's owner. They run in the event loop, and must not block."""
 
     def on_connected(self, peer: NodeName) -> None:
-        """Note that messages can be exchanged, from nothing."""
+        """Handle a new connection. Nothing carries over from earlier connections."""
 
     def on_message(self, peer: NodeName, kind: int, data: bytes) -> None:
-        """Take a message of a connected peer, in order; kind is 1 to 255."""
+        """Handle a message from a connected peer, in order. ``kind`` is 1 to 255."""
 
     def on_doubted(self, peer: NodeName) -> None:
-        """Note that a connected peer's machine has ceased to answer; if that lasts, it is lost later."""
+        """Handle that a peer's kernel has stopped acknowledging data. If that lasts, on_lost follows."""
 
     def on_lost(self, peer: NodeName, reason: str) -> None:
-        """Note that a connected peer is not any more."""
+        """Handle the loss of the connection to a peer."""
 
     def on_refused(self, address: str, reason: str) -> None:
-        """Note that a caller was turned away; anyone can cause it, so limit the rate of what is logged."""
+        """Handle a refused connection. Any host can cause this, so limit the rate of logging."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,11 +80,11 @@ class StreamPool:
         settings: StreamSettings | None = None,
         serve_join: JoinHandler | None = None,
     ) -> None:
-        """Prepare, without I/O; raise PeerError for a broken identity."""
+        """Prepare the pool, without I/O. Raise PeerError if the identity is invalid."""
         self.node = identity.node
         self.settings = settings or StreamSettings()
         self.heartbeat_usec = self.settings.heartbeat_usec
-        """May be changed while streams are up; both sides of each should come to the same."""
+        """May be changed while streams are up. Both ends of each stream should use the same value."""
         self.server = StreamServer(identity, self, self.settings, serve_join)
         self._events = events
         self._is_allowed = is_allowed
@@ -95,15 +95,15 @@ class StreamPool:
         self._dialers: dict[NodeName, _Dialer] = {}
         self._checking: asyncio.Handle | None = None
         self._may_check_at = math.inf
-        """From when on a message brings the next look forward: to wake for it costs more than the look."""
+        """From this time on, an incoming message runs the next check early, which saves a wakeup."""
 
     def start(self, address: str, port: int) -> None:
-        """Listen and keep time; port 0 takes a free one. Raises SynodError when it cannot listen."""
+        """Listen and start the heartbeats. Port 0 selects a free port. Raise SynodError on failure."""
         self.server.start(address, port)
         self._check()
 
     async def stop(self) -> None:
-        """Close everything; what is queued is sent first where the peer reads it soon. Tells no loss."""
+        """Close all streams without reporting losses. Queued frames are sent if the peer reads soon."""
         if self._checking is not None:
             self._checking.cancel()
         dialers, self._dialers = list(self._dialers.values()), {}
@@ -115,10 +115,10 @@ class StreamPool:
         await self.server.stop()
 
     def set_peers(self, peers: Mapping[NodeName, PeerAddress]) -> None:
-        """Call exactly these peers from now on; this node itself is skipped.
+        """Connect to exactly these peers from now on, except for this node itself.
 
-        Closes the connections of peers that are not among them any more, and of all whom ``is_allowed``
-        refuses when asked again. Others that called before their address was known here stay.
+        Closes the connections of peers that are no longer listed, and of peers that ``is_allowed`` now
+        refuses. A peer that connected before it was ever listed keeps its connection.
         """
         wanted = {name: address for name, address in peers.items() if name != self.node}
         self.server.admission.set_known(address.host for address in wanted.values())
@@ -136,15 +136,16 @@ class StreamPool:
                 link.close("the node is no longer a member")
 
     def replace_identity(self, identity: TlsIdentity) -> None:
-        """Use a renewed certificate for connections to come; raise PeerError for a broken one."""
+        """Use a renewed certificate for new connections. Raise PeerError if the identity is invalid."""
         self._context = client_context(identity)
         self.server.replace_identity(identity)
 
     def send(self, peer: NodeName, kind: int, data: bytes) -> bool:
-        """Queue a message of kind 1 to 255; return whether the peer is connected.
+        """Queue a message of kind 1 to 255, and return whether the peer is connected.
 
-        Never blocks. True promises no arrival: the connection may be lost before. A full queue resets the
-        connection (see PeerLink.send): ``on_lost`` is told before False is returned. Raises TooLargeError.
+        Never blocks. True does not guarantee delivery, because the connection may still be lost. A full
+        queue resets the connection (see PeerLink.send), and ``on_lost`` is called before False is returned.
+        Raises TooLargeError if the message exceeds the frame limit.
         """
         assert kind != HEARTBEAT
         link = self._links.get(peer)
@@ -152,25 +153,25 @@ class StreamPool:
 
     @property
     def connected(self) -> tuple[NodeName, ...]:
-        """Peers that messages can be exchanged with, by name."""
+        """The peers that have a confirmed connection, sorted by name."""
         return tuple(sorted(self._links))
 
     def heard(self, peer: NodeName) -> float | None:
-        """Return the loop time at which a connected peer last showed a sign of life; None for any other."""
+        """Return the loop time at which data last arrived from a peer, or None if it is not connected."""
         link = self._links.get(peer)
         return None if link is None else link.heard
 
     def problem(self, peer: NodeName) -> str | None:
-        """Return why there is no connection to a peer of ``set_peers``, in words; None when there is one."""
+        """Return why a peer of ``set_peers`` is not connected, as a message; None if it is connected."""
         dialer = self._dialers.get(peer)
         return None if dialer is None or peer in self._links else dialer.problem
 
-    # What links, the server and the dialers tell.
+    # Callbacks of the links, the server and the dialers
 
     def accept_peer(
         self, peer: NodeName, certificate_fingerprint: str, transport: asyncio.Transport
     ) -> asyncio.Protocol:
-        """Take a proved caller; raise PeerError to refuse it."""
+        """Accept the connection or the knock of an authenticated peer. Raise PeerError to refuse it."""
         if peer == self.node or not self._is_allowed(peer, certificate_fingerprint):
             raise PeerError(f"'{peer}' with this certificate is not a member")
         if peer > self.node:
@@ -182,11 +183,11 @@ class StreamPool:
         return self._open(peer, certificate_fingerprint, transport)
 
     def refused(self, address: str, reason: str) -> None:
-        """Pass on that a caller was turned away."""
+        """Report a refused connection to the owner."""
         self._events.on_refused(address, reason)
 
     def link_confirmed(self, link: PeerLink) -> None:
-        """Make it the connection to its peer."""
+        """Make the link the current connection to its peer."""
         self._unconfirmed.remove(link)
         older = self._links.get(link.peer)
         if older is not None:
@@ -202,12 +203,12 @@ class StreamPool:
         self._events.on_message(link.peer, kind, data)
 
     def link_doubted(self, link: PeerLink) -> None:
-        """Pass on a doubt about who counts as connected."""
+        """Report a doubted peer to the owner, if the link is its current connection."""
         if self._links.get(link.peer) is link:
             self._events.on_doubted(link.peer)
 
     def link_closed(self, link: PeerLink, reason: str) -> None:
-        """Tell the loss, once, and begin to reconnect."""
+        """Report the loss once, and begin to reconnect."""
         dialer = self._dialers.get(link.peer)
         if dialer is not None:
             dialer.lost(reason, was_confirmed=link.is_confirmed)
@@ -222,7 +223,7 @@ class StreamPool:
         return peer in self._links or any(link.peer == peer for link in self._unconfirmed)
 
     async def dial(self, peer: NodeName, address: PeerAddress) -> None:
-        """Connect once, or knock where the peer is to call; raise OSError or PeerError with the reason."""
+        """Connect once, or knock if the peer must connect. Raise OSError or PeerError on failure."""
         async with asyncio.timeout(self.settings.dial_usec / USEC_PER_SEC):
             connection = await connect(address.host, address.port, self.settings.user_timeout_usec)
             outbound = _Outbound(self, peer)
@@ -243,7 +244,10 @@ class StreamPool:
                     transport.abort()
 
     def take(self, peer: NodeName, transport: asyncio.Transport) -> asyncio.Protocol | None:
-        """Identify whom this node has called; raise PeerError unless it is ``peer``."""
+        """Authenticate the server of an outgoing connection. Raise PeerError unless it is ``peer``.
+
+        Returns the new link, or None for a knock.
+        """
         stream = transport.get_extra_info("ssl_object")
         if stream.selected_alpn_protocol() != ALPN_PEER:
             raise PeerError("the peer does not use Synod's protocol")
@@ -263,7 +267,7 @@ class StreamPool:
         return link
 
     def _check(self) -> None:
-        """Look at all streams, and again when the first of them wants it; a new one wants nothing before."""
+        """Check all streams, and schedule the next check. A new stream needs no check before that."""
         loop, settings = asyncio.get_running_loop(), self.settings
         now, interval = loop.time(), self.heartbeat_usec / USEC_PER_SEC
         wanted = now + interval
@@ -273,13 +277,13 @@ class StreamPool:
         finally:
             soonest = loop.time() + settings.check_usec / USEC_PER_SEC
             self._checking = loop.call_at(max(soonest, wanted), self._check)
-            # Counted back from the next look: counted from this one, the messages that make a heartbeat
-            # needless would always come a little too early. Frequent looks stay in their pace.
+            # Count back from the next check. Counted from this check, the messages that make a heartbeat
+            # unnecessary would always arrive slightly too early. Frequent checks are never run early.
             self._may_check_at = max(wanted - (1 - NEARLY) * interval, now + NEARLY * interval / 2)
 
 
 class _Outbound(asyncio.Protocol):
-    """Stands in until the handshake says who was called."""
+    """The temporary protocol of an outgoing connection, until the handshake identifies the server."""
 
     def __init__(self, pool: StreamPool, peer: NodeName) -> None:
         self.refusal: str | None = None
@@ -288,7 +292,7 @@ class _Outbound(asyncio.Protocol):
         self._peer = peer
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        stream = cast(asyncio.Transport, transport)  # uvloop's has no class in common with it
+        stream = cast(asyncio.Transport, transport)  # uvloop's transport is not a subclass
         try:
             link = self._pool.take(self._peer, stream)
         except PeerError as error:
@@ -304,7 +308,7 @@ class _Outbound(asyncio.Protocol):
 
 
 class _Dialer:
-    """Keeps calling, or knocking at, one peer while there is no connection."""
+    """Keeps connecting to a peer, or knocking, while there is no connection."""
 
     def __init__(self, pool: StreamPool, peer: NodeName, address: PeerAddress) -> None:
         self.address = address
@@ -317,11 +321,11 @@ class _Dialer:
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def call_now(self) -> None:
-        """Wait no longer: the peer is there. Its own waits limit how often that happens."""
+        """Skip the backoff, because the peer has knocked. The peer's own backoff limits the rate."""
         self._knocked.set()
 
     def lost(self, reason: str, *, was_confirmed: bool) -> None:
-        """Note that a connection to the peer is over."""
+        """Record that a connection to the peer has ended."""
         self.problem = reason
         self._was_confirmed = was_confirmed
         self._closed.set()
@@ -338,7 +342,7 @@ class _Dialer:
         longest = self._pool.settings.backoff_usec_max / USEC_PER_SEC
         delay = shortest
         if self._peer < self._pool.node:
-            await self._wait(delay)  # it probably calls by itself
+            await self._wait(delay)  # the peer will probably connect without a knock
         while True:
             self._knocked.clear()
             if not self._pool.is_connected(self._peer):

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""TLS 1.3 as Synod uses it: both ends prove their node, except a node that is just joining.
+"""The TLS 1.3 contexts. Both ends authenticate with a node certificate, except for a joining node.
 
-Decides the contexts. Refuses to know who is a member. Two protocols share one port and are told apart by
-ALPN (RFC 7301): ``synod/1`` between members and ``synod-join/1`` for a node that has no certificate yet. A
-context of Python's ssl cannot require certificates for one of them only, so the server's asks for a
-certificate, lets OpenSSL verify whatever is shown, and ``peer_of`` refuses a member's stream without one
-before a byte of it is read.
+Two protocols share a port, and ALPN (RFC 7301) selects between them: ``synod/1`` between members, and
+``synod-join/1`` for a node that has no certificate yet. Python's ssl cannot require a certificate for only
+one of them. So the server makes the certificate optional, and OpenSSL verifies any certificate that is
+presented. ``peer_of`` then refuses a member's stream without a certificate before any data is read. The
+caller checks membership.
 """
 
 import os
@@ -21,25 +21,25 @@ ALPN_PEER: Final = "synod/1"
 ALPN_JOIN: Final = "synod-join/1"
 
 SERVER_NAME: Final = "synod"
-"""What is sent as server name (RFC 6066), in clear: not the node's, which is nobody's business."""
+"""The server name (RFC 6066). It is sent unencrypted, so it does not reveal the node's name."""
 
 _NO_CHECK_TIME: Final = 0x200000
-"""X509_V_FLAG_NO_CHECK_TIME of OpenSSL, which Python does not name; why: see authority.py."""
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which Python has no name. authority.py has the reason."""
 
 
 def server_context(identity: TlsIdentity) -> ssl.SSLContext:
-    """Return the context of the listening side; raise PeerError when the identity does not fit together."""
+    """Return the server's context. Raise PeerError if the key and the certificates do not match."""
     context = _context(ssl.PROTOCOL_TLS_SERVER, identity)
     context.verify_mode = ssl.CERT_OPTIONAL
-    # A ticket would let a removed node back in without showing its certificate, and its two records would
-    # arrive at a peer that may already have closed.
+    # A session ticket would let a removed node back in without presenting its certificate. Its two records
+    # could also arrive at a peer that has already closed the connection.
     context.num_tickets = 0
     context.set_alpn_protocols([ALPN_PEER, ALPN_JOIN])
     return context
 
 
 def client_context(identity: TlsIdentity) -> ssl.SSLContext:
-    """Return the context with which a member calls another; raise PeerError as server_context does."""
+    """Return the context for connecting to another member. Raise PeerError as server_context does."""
     context = _context(ssl.PROTOCOL_TLS_CLIENT, identity)
     context.set_alpn_protocols([ALPN_PEER])
     return context
@@ -60,7 +60,7 @@ def joining_context() -> ssl.SSLContext:
 
 
 def peer_of(stream: ssl.SSLObject, authority_pem: bytes) -> tuple[NodeName, str]:
-    """Return the node at the other end, and its certificate's fingerprint; raise PeerError without proof."""
+    """Return the peer's name and certificate fingerprint. Raise PeerError if it is not authenticated."""
     certificate = stream.getpeercert(binary_form=True)
     if certificate is None:
         raise PeerError("the peer presented no certificate")
@@ -70,7 +70,7 @@ def peer_of(stream: ssl.SSLObject, authority_pem: bytes) -> tuple[NodeName, str]
 def _context(protocol: int, identity: TlsIdentity) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname = False  # peer_of compares the node's name, which is what the certificate is for
+    context.check_hostname = False  # peer_of gets the node's name from the certificate instead
     context.verify_mode = ssl.CERT_REQUIRED
     context.verify_flags |= _NO_CHECK_TIME
     try:
@@ -82,7 +82,7 @@ def _context(protocol: int, identity: TlsIdentity) -> ssl.SSLContext:
 
 
 def _load_chain(context: ssl.SSLContext, identity: TlsIdentity) -> None:
-    """Hand over the key through memory: Python takes paths only, and keys do not belong in /tmp."""
+    """Load the key through a memfd, because Python accepts only paths and keys do not belong in /tmp."""
     descriptor = os.memfd_create("synod-identity", os.MFD_CLOEXEC)
     try:
         with open(descriptor, "wb", closefd=False) as file:

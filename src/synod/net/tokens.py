@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Join tokens: ``id.secret.fingerprint``, one word, valid once.
+"""Join tokens: a single word of the form ``id.secret.fingerprint``, which is valid once.
 
 This module defines the format. The log records which tokens are valid, and stores only the id and the hash
 of the secret. The fingerprint lets the joining node authenticate the cluster before it reveals the secret
-(architecture, decision 12).
+(see join.py).
 """
 
 import base64
@@ -18,16 +18,16 @@ from typing import Final
 from synod.base.errors import UsageError
 
 FINGERPRINT_DIGITS: Final = 32
-"""Hexadecimal digits of the authority's SHA-256 that a token carries: 128 bits.
+"""The number of hexadecimal digits of the authority's SHA-256 in a token: 128 bits.
 
-An impostor must find a certificate with the fingerprint of ours, a second preimage: 2^128 trials.
-Collisions, which would take 2^64, do not help, because our authority is not of the impostor's making. The
-whole fingerprint would only lengthen what people copy.
+An impostor must find a second preimage of this fingerprint, which takes 2^128 trials. A collision would take
+only 2^64, but does not help, because the impostor did not create the authority. The whole fingerprint would
+only make the token longer to copy.
 """
 
 ID_BYTES: Final = 5
 SECRET_BYTES: Final = 16
-"""128 bits from the system's entropy: not to be guessed, hence a plain hash protects it at rest."""
+"""128 random bits cannot be guessed, so a plain hash is enough to protect the stored secret."""
 
 _TOKEN = re.compile(r"([a-z2-7]{8})\.([a-z2-7]{26})\.([0-9a-f]{32})")
 _LENGTH_MAX: Final = 200
@@ -40,15 +40,15 @@ class Token:
     id: str
     secret: str
     fingerprint: str
-    """The first FINGERPRINT_DIGITS of the authority's."""
+    """The first FINGERPRINT_DIGITS digits of the fingerprint of the authority's certificate."""
 
     def __repr__(self) -> str:
-        """Never show the secret: tokens end up in journals otherwise."""
+        """Omit the secret, so that it does not end up in the journal."""
         return f"Token(id={self.id!r}, fingerprint={self.fingerprint!r})"
 
     @property
     def text(self) -> str:
-        """The one word that the user copies."""
+        """The token as the user copies it."""
         return f"{self.id}.{self.secret}.{self.fingerprint}"
 
     def is_for(self, authority_fingerprint: str) -> bool:
@@ -66,7 +66,7 @@ def new_token(authority_fingerprint: str, entropy: Callable[[int], bytes] = secr
 
 
 def parse_token(text: str) -> Token:
-    """Read a token as the user pasted it; raise UsageError with one line."""
+    """Parse a token as the user pasted it. Raise UsageError if it is malformed."""
     word = text.strip()
     match = _TOKEN.fullmatch(word.lower()) if len(word) <= _LENGTH_MAX else None
     if match is None:
