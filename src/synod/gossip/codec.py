@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The messages of gossip in one packet, and their bytes.
+"""The wire format of gossip packets.
 
-Tags are the protocol: a tag is never used again, new fields go last with a default (architecture, decision
-16). The core fills packets by an upper bound of each message's length; that the bound holds is a test.
+Tags are part of the protocol: a tag is never reused, and new fields go last, with a default (see
+base/codec.py). The state machine fills packets by an upper bound on each message's size, and a test checks
+that bound.
 """
 
 from dataclasses import dataclass
@@ -27,7 +28,7 @@ from synod.gossip.timing import COMPOUND_BYTES_MAX, MESSAGES_MAX
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compound:
-    """All that one packet says."""
+    """The messages of a packet."""
 
     messages: tuple[Message, ...]
 
@@ -57,7 +58,7 @@ def encode_gossip(messages: tuple[Message, ...]) -> bytes:
 
 
 def decode_gossip(data: bytes) -> tuple[Message, ...]:
-    """Read a packet; raise MalformedError for anything else."""
+    """Decode a packet. Raise MalformedError for any other data."""
     compound = _CODEC.decode(data)
     if not isinstance(compound, Compound):
         raise MalformedError(f"a {type(compound).__name__} is not a gossip packet")

@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who is asked next, and whether it answered. SWIM, sections 3.1 and 4.3; Lifeguard, section IV.A.
+"""The failure detector, which probes members in turn (SWIM, sections 3.1 and 4.3; Lifeguard, IV.A).
 
-In every period one member is asked: directly; after a silence again, and through others; at the end of the
-period it is accused, unless its stream was heard meanwhile. A member whose stream was lost is asked at once,
-by all ways at the same time: whether it answers decides what its silence means.
+In each protocol period the detector pings one member. After a timeout it pings again, and asks other
+members, the helpers, to probe indirectly. If there is no ack by the end of the period, it suspects the
+member, unless data has arrived on the member's stream meanwhile. A member whose stream was lost is probed
+next, directly and indirectly at the same time, because the result shows whether the member or only the
+stream has failed.
 
-All are asked once in a shuffled round before any is asked again, so the time to the first question has a
-bound. A helper that gets no answer says so, and shows that at least the two of them can talk.
+Members are probed round-robin in shuffled order, which bounds the time until a failed member is probed. A
+helper that gets no ack sends a nack, which shows that at least the helper and this node can communicate.
 
-While every member has a stream, a question could accuse nobody: it only shows that datagrams pass. So after
-a prompt answer some periods go by without one. They are still counted off one by one, for it is by a late
-period that a node knows that it stood still.
+While every member has a stream, a probe cannot lead to a suspicion, and only shows that datagrams get
+through. So after a prompt ack the detector skips some periods. It still wakes up for each period, because a
+late period is how a node detects its own stall.
 """
 
 from dataclasses import dataclass, field
@@ -27,13 +29,13 @@ from synod.gossip.timing import BLOCKED_PROBES, FAULTY_PINGS_MAX, RELAYS_MAX
 
 @dataclass(slots=True, kw_only=True)
 class _Probe:
-    """The question of the present period."""
+    """The probe of the current protocol period."""
 
     member: Member
     seq: int
     began: Usec
     ask_others: Usec | None
-    """None: they have been asked."""
+    """When to begin the indirect probe, or None if it has begun."""
     end: Usec
     helpers: tuple[NodeName, ...] = ()
     nacks: dict[NodeName, None] = field(default_factory=dict)
@@ -41,17 +43,17 @@ class _Probe:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Relay:
-    """A question asked for somebody else."""
+    """A ping that this node has sent on behalf of another member."""
 
     asker: NodeName
     seq: int
-    """The asker's."""
+    """The sequence number of the requester's PingRequest."""
     target: NodeName
     nack_due: Usec
 
 
 class Detector:
-    """Asks members in turn."""
+    """Probes the members in turn."""
 
     def __init__(self, state: State, opinions: Opinions) -> None:
         self._state = state
@@ -65,12 +67,12 @@ class Detector:
         self._relays: dict[int, _Relay] = {}
 
     def start(self) -> None:
-        """Begin within a period, not all nodes at once."""
+        """Schedule the first probe at a random time within a period, so that nodes do not align."""
         self._next = Usec(self._state.now + self._state.entropy.below(self._state.timing.probe_interval))
 
     @property
     def deadline(self) -> Usec | None:
-        """When something is due."""
+        """The time at which tick() must be called."""
         times = [relay.nack_due for relay in self._relays.values()]
         probe = self._probe
         if probe is not None:
@@ -81,20 +83,20 @@ class Detector:
 
     @property
     def asked_member(self) -> Member | None:
-        """Whose answer is awaited."""
+        """The member that is being probed, or None."""
         return None if self._probe is None else self._probe.member
 
     # Members
 
     def add(self, member: Member) -> None:
-        """Ask a new member somewhere in the present round."""
+        """Insert a new member at a random position in the probe order."""
         place = self._state.entropy.below(len(self._order) + 1)
         self._order.insert(place, member)
         if place < self._cursor:
             self._cursor += 1
 
     def remove(self, member: Member) -> None:
-        """Ask a member no more, nor anybody about it."""
+        """Stop probing a member, and drop the relayed pings that involve it."""
         place = self._order.index(member)
         del self._order[place]
         if place < self._cursor:
@@ -105,7 +107,7 @@ class Detector:
                         if member.name not in (relay.asker, relay.target)}
 
     def hasten(self, member: Member) -> None:
-        """Ask a member next; now, when nobody's answer is awaited."""
+        """Probe a member next, and immediately if no probe is in progress."""
         place = self._order.index(member)
         if place >= self._cursor:
             self._order.insert(self._cursor, self._order.pop(place))
@@ -118,7 +120,7 @@ class Detector:
     # Time
 
     def tick(self) -> None:
-        """Do what is due."""
+        """Send overdue nacks, advance or end the current probe, and begin the next probe."""
         now, probe = self._state.now, self._probe
         for seq, relay in list(self._relays.items()):
             if now >= relay.nack_due:
@@ -133,7 +135,7 @@ class Detector:
             self._begin()
 
     def abandon(self) -> None:
-        """Draw no conclusion from the present question; ask another one now."""
+        """Discard the current probe without a result, and begin another immediately."""
         self._probe = None
         self._next = self._state.now
 
@@ -167,7 +169,7 @@ class Detector:
             self._ask_helpers(self._probe)
 
     def _ping(self, member: Member, seq: int) -> None:
-        """Ask; who is accused is told so in the same packet, and refutes in the next (Lifeguard, IV.C)."""
+        """Ping a member. Include any suspicion of it, so that it can refute that (Lifeguard, IV.C)."""
         accusation = () if member.status is Status.ALIVE else (member.rumour,)
         self._state.send(member.name, Ping(seq=seq), *accusation)
 
@@ -211,17 +213,17 @@ class Detector:
 
     @property
     def _is_calm(self) -> bool:
-        """Whether there is nothing to find out: no doubt of this node, of a member, or of its datagrams."""
+        """Whether probes may be skipped: local health is good, and no member is in doubt."""
         return not self._state.health.score and all(member.is_undoubted for member in self._state.members)
 
     # Peers
 
     def pinged(self, peer: NodeName, ping: Ping) -> None:
-        """Answer."""
+        """Reply to a ping with an ack."""
         self._state.send(peer, Ack(seq=ping.seq))
 
     def asked(self, peer: NodeName, request: PingRequest) -> None:
-        """Ask a member on behalf of a peer."""
+        """Ping a member on behalf of a peer."""
         state, target = self._state, self._state.members.get(request.target)
         if target is None or len(self._relays) >= RELAYS_MAX:
             return
@@ -231,7 +233,7 @@ class Detector:
         self._ping(target, seq)
 
     def acknowledged(self, peer: NodeName, ack: Ack) -> None:
-        """Take an answer, and pass it on where it was asked for by another."""
+        """Complete the current probe, or forward the ack to the member that requested the ping."""
         probe, relay = self._probe, self._relays.get(ack.seq)
         if (
             probe is not None
@@ -244,7 +246,7 @@ class Detector:
             self._state.send(relay.asker, Ack(seq=relay.seq))
 
     def refused(self, peer: NodeName, nack: Nack) -> None:
-        """Note that a helper is fine and does not hear the member either."""
+        """Record a nack: the helper is reachable, but got no ack from the member either."""
         probe = self._probe
         if probe is not None and probe.seq == nack.seq and peer in probe.helpers:
             probe.nacks[peer] = None

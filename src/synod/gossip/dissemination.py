@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which rumours ride on the next packet (SWIM, section 4.1).
+"""Selects the updates that are piggybacked on the next packet (SWIM, section 4.1).
 
-Decides the order and when a rumour has been told often enough. Refuses to know whether it is true: of two
-about the same thing the one given last is told. So the queue never holds more than two for each member.
+A new update replaces a queued update about the same subject, without a comparison of their versions. So the
+queue holds at most two updates for each member: its status and its profile.
 
-What was told least goes first. Hence a long rumour that found no room is ahead of all that did, and finds it
-soon.
+The updates that were sent least often go first. A large update that did not fit is therefore ahead of all
+updates that did, and is sent soon.
 """
 
 from typing import Final
@@ -14,31 +14,31 @@ from synod.base.ids import NodeName
 from synod.gossip.messages import Profile, Rumour, bytes_max
 
 _Subject = tuple[NodeName, bool]
-"""A node, and whether it is about its profile."""
+"""A node, and whether the update is about its profile."""
 
 _ROOM_LEAST: Final = 16
-"""No rumour takes less."""
+"""A lower bound on the size of an update, in bytes."""
 
 
 class Queue:
-    """Rumours that are still told."""
+    """The updates that are still being disseminated."""
 
     def __init__(self) -> None:
-        self._tiers: list[dict[_Subject, Rumour]] = []  # by how often they were told, each in order
+        self._tiers: list[dict[_Subject, Rumour]] = []  # indexed by the number of transmissions
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is nothing to tell."""
+        """Whether there is no update to send."""
         return not any(self._tiers)
 
     def add(self, rumour: Rumour) -> None:
-        """Tell a rumour from now on, instead of what was told about the same."""
+        """Queue an update, replacing any update about the same subject."""
         subject = (rumour.node, isinstance(rumour, Profile))
         self._drop(subject)
         self._put(0, subject, rumour)
 
     def take(self, room: int, limit: int) -> list[Rumour]:
-        """Return what fits into ``room`` bytes; what was taken ``limit`` times is told no more."""
+        """Return the updates that fit in ``room`` bytes. Drop an update after ``limit`` transmissions."""
         taken: list[tuple[int, _Subject, Rumour]] = []
         for told, tier in enumerate(self._tiers):
             for subject, rumour in tier.items():
@@ -55,7 +55,7 @@ class Queue:
         return [rumour for _, _, rumour in taken]
 
     def forget(self, node: NodeName) -> None:
-        """Tell nothing about a node any more."""
+        """Drop all updates about a node."""
         self._drop((node, False))
         self._drop((node, True))
 

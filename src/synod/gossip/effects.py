@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Everything gossip can ask of its host, or tell it. Effects are carried out in the order returned."""
+"""The requests and notifications from gossip to its host, which executes them in order."""
 
 from dataclasses import dataclass
 
@@ -11,34 +11,34 @@ from synod.gossip.messages import Attributes, Message
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SendPacket:
-    """Send one packet, or drop it: nothing depends on a single one."""
+    """Send a packet. The host may drop it, because the protocol tolerates loss."""
 
     peer: NodeName
     messages: tuple[Message, ...]
-    """Together within COMPOUND_BYTES_MAX."""
+    """Their total size is within COMPOUND_BYTES_MAX."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatusChanged:
-    """What is thought of a peer changed. An opinion: nothing may be started because of it."""
+    """The status of a peer changed. It may be wrong, so no unit may be started because of it."""
 
     peer: NodeName
     status: Status
     incarnation: int
     accusers: tuple[NodeName, ...]
-    """Who said so, as far as known here; nobody when alive."""
+    """The known nodes that reported this status. Empty if the peer is alive."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProbeAnswered:
-    """A peer whose stream is lost answered a question that was asked since: it lived then."""
+    """A peer answered a probe that began after its stream was lost, so it was alive after the loss."""
 
     peer: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttributesChanged:
-    """A peer's attributes are now these, all of them."""
+    """A peer's attributes changed. ``attributes`` is the complete new set."""
 
     peer: NodeName
     attributes: Attributes
@@ -46,7 +46,7 @@ class AttributesChanged:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AttributeRejected:
-    """Definite: the attribute of this node was not changed."""
+    """A change of this node's attribute was refused. The outcome is definite."""
 
     name: str
     reason: str
@@ -54,16 +54,19 @@ class AttributeRejected:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refuted:
-    """Somebody said that this node is gone; it has said otherwise."""
+    """Another node suspected this node or declared it faulty, and this node has refuted that."""
 
     accuser: NodeName
     incarnation: int
-    """Of this node from now on."""
+    """The new incarnation of this node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatagramsBlocked:
-    """A peer is heard on its stream but not by datagrams, or is again: for an admin, not a sign of death."""
+    """A peer's stream works but its datagrams do not get through, or they get through again.
+
+    This is information for the administrator, and not a sign that the peer has failed.
+    """
 
     peer: NodeName
     is_blocked: bool
@@ -71,10 +74,10 @@ class DatagramsBlocked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStalled:
-    """This node did not run when it should have; what it missed meanwhile is held against nobody."""
+    """This node ran late. Timeouts that expired during the stall cause no suspicion."""
 
     span: Usec
-    """By how much it was late."""
+    """The length of the delay."""
 
 
 Effect = (SendPacket | StatusChanged | ProbeAnswered | AttributesChanged | AttributeRejected | Refuted

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Everything that can happen to gossip."""
+"""The events that a host passes to gossip."""
 
 from dataclasses import dataclass
 
@@ -10,15 +10,15 @@ from synod.gossip.messages import Message
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
-    """The deadline has passed, or nothing happened; always allowed.
+    """The deadline has passed. The host may also send a Tick at any other time.
 
-    Packets that have arrived are to be handed over first: they may hold the answer that is waited for.
+    The host must first pass on the packets that have arrived, because they may contain an awaited ack.
     """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PacketReceived:
-    """A packet arrived whose seal proves that ``peer`` sent it to this node, once."""
+    """An authenticated packet arrived from ``peer``. It was sent to this node, and is not a replay."""
 
     peer: NodeName
     messages: tuple[Message, ...]
@@ -26,47 +26,47 @@ class PacketReceived:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamHeard:
-    """Anything arrived on the stream of ``peer``, were it a heartbeat: it lives.
+    """Data arrived on the stream of ``peer``, if only a heartbeat, so the peer is alive.
 
-    Need be told only of those who are awaited, before a Tick, and of a new stream.
+    The host needs to report this only for a new stream, and before a Tick for the peers in Gossip.awaited.
     """
 
     peer: NodeName
     at: Usec | None = None
-    """When, by the clock of the steps; None: just now."""
+    """The arrival time, on the same clock as step()'s ``now``. None means now."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamLost:
-    """The stream of ``peer`` broke or fell silent: a reason to ask it next."""
+    """The stream of ``peer`` broke or had a heartbeat timeout, so the peer is probed next."""
 
     peer: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkMonitor:
-    """This node's own link went down, or came up again; it is up until something else is said."""
+    """This node's own network link went down, or came up again. It is assumed to be up initially."""
 
     is_up: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberAdded:
-    """The log made ``name`` a member; it counts as alive until somebody misses it."""
+    """The log made ``name`` a member. It counts as alive until a node suspects it."""
 
     name: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberRemoved:
-    """The log says that ``name`` is no member any more; what is known of it is forgotten."""
+    """The log removed the member ``name``. Gossip forgets all state about it."""
 
     name: NodeName
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetAttribute:
-    """Tell everyone a fact about this node; None takes it back. A bad one yields AttributeRejected."""
+    """Set an attribute of this node, or remove it with None. An invalid change yields AttributeRejected."""
 
     name: str
     value: str | None

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two nodes compare all they know and give each other what is newer; it repairs what rumours missed.
+"""Anti-entropy: two nodes compare their state and exchange newer updates, to repair lost updates.
 
-Three kinds of packets, each meaningful alone, so that a lost one costs no more than a period: checksums of
-buckets of members; versions of the members in buckets that differ; rumours. A fault is told as a suspicion,
-and counts as the same in a checksum: a confused node must not bury others by comparing notes, and whoever
-hears of a fault so gives the accused its own time to refute.
+An exchange has three kinds of packets: checksums of buckets of members, the versions of the members in
+buckets that differ, and updates. Each packet is useful on its own, so a lost packet costs at most one
+exchange period.
+
+A faulty member is reported as suspect, and has the same checksum as a suspect member. So a node with a wrong
+view cannot make others declare members faulty through an exchange: each receiver gives the member time to
+refute.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -25,7 +28,7 @@ _T = TypeVar("_T")
 
 
 class Exchange:
-    """This node's side of all comparisons."""
+    """This node's side of all exchanges."""
 
     def __init__(self, state: State, myself: Myself) -> None:
         self._state = state
@@ -35,18 +38,18 @@ class Exchange:
 
     @property
     def deadline(self) -> Usec | None:
-        """When this node begins the next one."""
+        """The time at which this node begins the next exchange."""
         return self._due
 
     def hasten(self, partner: NodeName | None = None) -> None:
-        """Compare soon: with that member, or with whom an earlier call named, or with anybody."""
+        """Schedule an exchange soon: with ``partner``, an earlier call's partner, or a random member."""
         state = self._state
         soon = Usec(state.now + 1 + state.entropy.below(state.timing.exchange_soon))
         self._due = soon if self._due is None else min(self._due, soon)
         self._partner = partner if partner is not None else self._partner
 
     def tick(self) -> None:
-        """Begin one when it is due: with whom it was hastened, else with anybody."""
+        """Begin an exchange if it is due, with the requested partner or a random member."""
         state = self._state
         if self._due is None or state.now < self._due:
             return
@@ -62,7 +65,7 @@ class Exchange:
             state.send(name, Digest(checksums=self._checksums()))
 
     def compare(self, peer: NodeName, digest: Digest) -> None:
-        """Answer checksums with versions, from a random bucket on, as far as the packets reach."""
+        """Send the versions in buckets that differ, from a random bucket on, up to the packet limit."""
         state, mine = self._state, self._checksums()
         first = state.entropy.below(BUCKETS)
         differing = [bucket for bucket in (*range(first, BUCKETS), *range(first))
@@ -74,7 +77,7 @@ class Exchange:
             self._send_rows(peer, (row for bucket in differing for row in rows[bucket]), is_answer=False)
 
     def settle(self, peer: NodeName, versions: Versions) -> None:
-        """Send what is newer here; name what is newer there, unless the peer has been told already."""
+        """Send the updates that are newer here. Unless this is a reply, request those newer there."""
         rumours: list[Rumour] = []
         wanted = []
         for theirs in versions.rows:
@@ -88,12 +91,12 @@ class Exchange:
             if _life(theirs) > _life(mine) or _profile(theirs) > _profile(mine):
                 wanted.append(mine)
         if wanted:
-            self.hasten(peer)  # it may know more than it has said
+            self.hasten(peer)  # the peer may have more updates than it has listed
             if not versions.is_answer:
                 self._send_rows(peer, wanted, is_answer=True)
         self._send_rumours(peer, rumours)
 
-    # What is known
+    # Local state
 
     def _rows(self) -> Iterable[Version]:
         names = [member.name for member in self._state.members]
@@ -153,7 +156,7 @@ def _profile(row: Version) -> tuple[int, int]:
 
 
 def _packets(items: Iterable[_T], size: Callable[[_T], int], room: int) -> Iterator[list[_T]]:
-    """Cut items into parts that fit, no more than one answer may have."""
+    """Split items into at most EXCHANGE_PACKETS_MAX parts that each fit in a packet; drop the rest."""
     part: list[_T] = []
     free, parts = room, 0
     for item in items:

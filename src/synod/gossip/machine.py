@@ -1,31 +1,36 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who seems to be alive, and small facts about nodes: SWIM with Lifeguard as a machine without I/O.
+"""SWIM with the Lifeguard extensions, as a state machine without I/O.
 
-Laws
+Invariants:
 
-1. Gossip decides nothing. Who is a member says the log; that a node is lost says the log. What is emitted
-   here is an opinion, and may be wrong at any time.
-2. Who is no member by the log is neither heard nor spoken to.
-3. Of two pieces of knowledge about a node the greater (incarnation, rank) is believed, in whatever order
-   they arrive; and of two profiles the greater version.
-4. Only a node itself raises its incarnation, and it does whenever it is accused. Whoever repeats an
-   accusation to one who knows of its refutation is told.
-5. Nobody is accused who was heard on a stream since it was asked, nor by a node that stood still meanwhile
-   or whose own link is down. A node that can never keep time therefore accuses nobody; the others accuse it.
-6. What one says on one's own account is a suspicion; a fault is what nobody refuted in time. Faults learnt
-   from comparing notes are suspicions again.
-7. Whatever a peer sends may be late, repeated, lost or senseless. It is ignored then, and never raises.
-8. No packet exceeds COMPOUND_BYTES_MAX; no table grows beyond a constant for each member.
+1. Gossip decides nothing. The log determines which nodes are members, and which are lost. A status from
+   gossip may be wrong at any time.
+2. Gossip neither accepts packets from nor sends packets to a node that is not a member.
+3. Of two updates about a node, the update with the greater (incarnation, rank) wins, in whatever order they
+   arrive. Of two profiles, the greater version wins.
+4. Only a node itself increments its incarnation, and it does so whenever it is suspected. A node that
+   receives an outdated suspicion replies with the refutation.
+5. A probe causes no suspicion if data has arrived on the member's stream since it began, if this node
+   stalled meanwhile, or if this node's link is down. So a node that always runs late suspects no member; the
+   others suspect it.
+6. A failed probe causes only a suspicion. A member becomes faulty if the suspicion is not refuted in time.
+   An exchange reports a faulty member as suspect.
+7. Messages may be delayed, duplicated, lost or invalid. Stale and invalid messages are ignored, and never
+   raise an exception.
+8. No packet exceeds COMPOUND_BYTES_MAX, and no table grows beyond a constant size for each member.
 
-Theory of operation
+``step`` passes each event to the responsible component:
 
-``step`` hands one event to the part concerned. The Detector asks one member in each period, less often while
-streams watch them all, and accuses those that do not answer; Opinions holds what is thought of each, and
-turns suspicions that ran out into faults; Myself answers what is said of this node; news goes into the
-Queue, rides on every packet, and, while there is any, goes to a few random members in rounds; the Exchange
-compares everything with one member now and then. The deadline is the earliest of all of theirs; an event
-that comes long after it shows that this node itself stood still, and then the time that was missed is held
-against nobody.
+- Detector probes one member in each period, less often while all members have streams, and suspects members
+  that do not respond.
+- Opinions keeps the status of each member, and declares a member faulty when its suspicion times out.
+- Myself refutes wrong updates about this node.
+- Queue holds new updates. They are piggybacked on every packet, and are also sent to a few random members in
+  rounds until the queue is empty.
+- Exchange periodically compares the whole state with one member.
+
+The deadline is the earliest deadline of these components. An event that comes long after it shows that this
+node has stalled, and the lost time does not count towards any timeout.
 """
 
 from collections.abc import Iterable
@@ -73,14 +78,14 @@ from synod.gossip.timing import MESSAGES_MAX, REFUTATIONS_MAX, Timing
 
 
 class Gossip:
-    """One node's gossip. Give it every event in order; carry out the effects in order."""
+    """A node's gossip. The host passes every event in order, and executes the effects in order."""
 
     def __init__(self, *, name: NodeName, entropy: Entropy, incarnation: int = 1,
                  timing: Timing | None = None) -> None:
-        """Start as ``name``, knowing no member.
+        """Start the node ``name``, without any members.
 
-        ``incarnation`` should exceed all of earlier lives, as the time of the start does; where it does not,
-        the others' memory corrects it within seconds.
+        ``incarnation`` should exceed the incarnations of all earlier runs; the start time is a suitable
+        value. If it does not, updates from the other members correct it within seconds.
         """
         assert incarnation >= 1
         self._state = State(name=name, timing=timing if timing is not None else Timing(), entropy=entropy)
@@ -91,44 +96,44 @@ class Gossip:
         self._round_due = Usec(0)
         self._is_started = False
 
-    # Read-only facts
+    # Read-only properties
 
     @property
     def incarnation(self) -> int:
-        """Of this node, now."""
+        """The current incarnation of this node."""
         return self._myself.incarnation
 
     @property
     def attributes(self) -> Attributes:
-        """Of this node, now."""
+        """The current attributes of this node."""
         return self._myself.profile.attributes
 
     @property
     def health_score(self) -> int:
-        """From 0, well, to 7: how far this node mistrusts itself."""
+        """The local health score, from 0 (healthy) to 7."""
         return self._state.health.score
 
     @property
     def members(self) -> tuple[MemberView, ...]:
-        """What is thought of all others, in the order in which they became members."""
+        """The state of all other members, in the order in which they were added."""
         return tuple(member.view for member in self._state.members)
 
     @property
     def awaited(self) -> tuple[NodeName, ...]:
-        """Peers whose streams matter now: who is asked, and who is accused."""
+        """The peers whose streams matter now: the member being probed, and suspect or faulty members."""
         asked = self._detector.asked_member
         names = [] if asked is None else [asked.name]
         names += [member.name for member in self._state.members.accused]
         return tuple(dict.fromkeys(names))
 
     def view(self, peer: NodeName) -> MemberView | None:
-        """Return what is thought of a peer; None for who is no member."""
+        """Return the state of a peer, or None if it is not a member."""
         member = self._state.members.get(peer)
         return None if member is None else member.view
 
     @property
     def deadline(self) -> Usec | None:
-        """Earliest time at which step() wants a Tick, or None for never."""
+        """The earliest time at which step() needs a Tick, or None if it needs none."""
         if not self._is_started:
             return Usec(0)
         times: list[Usec | None] = []
@@ -141,7 +146,7 @@ class Gossip:
     # Events
 
     def step(self, event: Event, now: Usec) -> tuple[Effect, ...]:
-        """Digest one event at time ``now``, which never decreases."""
+        """Handle an event at time ``now``, which must never decrease, and return the effects."""
         state = self._state
         due, before = self.deadline, state.now
         state.now = max(state.now, now)
@@ -165,20 +170,20 @@ class Gossip:
                 self._myself.set_attribute(name, value)
             case Leave():
                 self._myself.leave()
-                self._round_due = state.now  # who leaves has no time to wait for the next round
+                self._round_due = state.now  # a leaving node cannot wait for the next round
             case _:
                 assert_never(event)
         effects, state.effects = tuple(state.effects), []
         return effects
 
     def _stood_still(self, span: Usec) -> None:
-        """Count the time that this node missed for nothing, and leave a period for what waits to be read."""
+        """Extend the timeouts by the stall, and by a period in which to read the queued packets."""
         self._state.health.worsen(1)
         self._excuse(span)
         self._state.effects.append(NodeStalled(span=span))
 
     def _own_link(self, *, is_up: bool) -> None:
-        """Conclude nothing while this node is cut off by its own link."""
+        """Suspend suspicions while this node's own link is down."""
         state, since = self._state, self._state.deaf_since
         if not is_up and since is None:
             state.deaf_since = state.now
@@ -198,7 +203,7 @@ class Gossip:
         self._spread()
 
     def _spread(self) -> None:
-        """Tell a few random members what is new."""
+        """Send the queued updates to a few random members, if a round is due."""
         state = self._state
         if state.queue.is_empty or state.now < self._round_due:
             return
@@ -207,12 +212,13 @@ class Gossip:
             state.send(member.name)
 
     def _take(self, event: StreamHeard | StreamLost | MemberAdded | MemberRemoved) -> None:
-        """Digest news of the log and the streams."""
+        """Handle an event from the log or from the streams."""
         state = self._state
         if isinstance(event, MemberAdded):
             if event.name != state.name and state.members.get(event.name) is None:
                 self._detector.add(state.members.add(event.name))
-                self._exchange.hasten()  # it may not be there: whose stream begins is
+                # name no partner: the new member may be down until its stream begins
+                self._exchange.hasten()
             return
         name = event.name if isinstance(event, MemberRemoved) else event.peer
         member = state.members.get(name)
@@ -230,7 +236,7 @@ class Gossip:
                 state.queue.forget(name)
 
     def _heard_stream(self, member: Member, at: Usec) -> None:
-        """Note that a member lives; if it is accused it should know, and refute."""
+        """Record that a member is alive. If it is not listed as alive, send it that status to refute."""
         state = self._state
         if at < max(member.stream_heard or 0, member.stream_lost or 0):
             return
@@ -246,7 +252,7 @@ class Gossip:
     # Peers
 
     def _receive(self, peer: NodeName, messages: Iterable[Message]) -> None:
-        """Digest a packet: what refutes first, what accuses next, so that the answer knows both."""
+        """Handle a packet: refutations first, then suspicions, so that the replies reflect both."""
         refutations: dict[NodeName, Rumour] = {}
         for message in sorted(tuple(messages)[:MESSAGES_MAX], key=_turn):
             if not is_sensible(message):

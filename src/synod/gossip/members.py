@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is known of every other member, and which of two pieces of knowledge is the newer.
+"""The state of all other members, and the precedence of updates.
 
-Who is a member says the log. About a member there is one order, SWIM's section 4.2 in one line: the greater
-(incarnation, rank of the status) is the newer. Hence an accusation needs the incarnation that it accuses, a
-refutation a greater one, and whoever hears any two rumours in any order ends at the same belief.
+The log determines which nodes are members. Updates about a member are totally ordered, as in SWIM, section
+4.2: the update with the greater (incarnation, rank of the status) is newer. So a suspicion names the
+incarnation that it applies to, and a refutation needs a greater incarnation. Nodes that receive the same
+updates in any order reach the same state.
 """
 
 from collections.abc import Iterator
@@ -18,21 +19,21 @@ from synod.gossip.suspicion import Suspicion
 
 
 class Status(Enum):
-    """What is thought of a member."""
+    """The status of a member, as this node sees it."""
 
     ALIVE = "alive"
     SUSPECT = "suspect"
-    """Somebody missed it; it may still refute."""
+    """The member failed a probe, and may still refute the suspicion."""
 
     FAULTY = "faulty"
-    """It did not refute in time; only itself can change that."""
+    """The member did not refute a suspicion in time. Only the member itself can change this status."""
 
     LEFT = "left"
     """The member announced its departure, so its silence is not a failure."""
 
     @property
     def rank(self) -> int:
-        """Order within one incarnation."""
+        """The precedence of the status within an incarnation."""
         return _RANKS[self]
 
 
@@ -41,7 +42,7 @@ _RANKS: Final = {status: rank for rank, status in enumerate(Status)}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberView:
-    """What is thought of a member, for those who only look."""
+    """A read-only copy of a member's state."""
 
     name: NodeName
     status: Status
@@ -51,7 +52,7 @@ class MemberView:
 
 
 class Member:
-    """One other member."""
+    """The state of another member."""
 
     __slots__ = ("accusers", "deaf_probes", "incarnation", "is_blocked", "name", "profile", "status",
                  "stream_heard", "stream_lost", "suspicion", "told")
@@ -59,35 +60,35 @@ class Member:
     def __init__(self, name: NodeName) -> None:
         self.name = name
         self.incarnation = 0
-        """0: never heard of."""
+        """0 until the first update about the member arrives."""
         self.status = Status.ALIVE
         self.accusers: tuple[NodeName, ...] = ()
         self.suspicion: Suspicion | None = None
         self.profile = Profile(node=name, incarnation=0, sequence=0, attributes=())
         self.stream_heard: Usec | None = None
         self.stream_lost: Usec | None = None
-        """Since when it has no stream; None while it has one, or never had."""
+        """When its stream was lost. None while it has a stream, or if it never had a stream."""
         self.told: Usec | None = None
-        """When it was last told of an accusation because its stream proved it alive."""
+        """When it was last sent its own status to refute, because its stream showed that it is alive."""
         self.deaf_probes = 0
-        """Probes in a row that only its stream answered."""
+        """The number of consecutive failed probes during which its stream was working."""
         self.is_blocked = False
 
     @property
     def is_reachable(self) -> bool:
-        """Whether rumours and requests for help are worth sending to it."""
+        """Whether it is alive or suspect, and so is sent updates and requests for indirect probes."""
         return self.status is Status.ALIVE or self.status is Status.SUSPECT
 
     @property
     def is_undoubted(self) -> bool:
-        """Whether it has a stream, nobody accuses it, and it answered when it was last asked."""
+        """Whether it is alive, has a stream, and answered its last probe."""
         return self.status is Status.ALIVE and self.stream_heard is not None and not self.deaf_probes
 
     @property
     def rumour(self) -> Alive | Suspect | Faulty:
-        """What to tell of it one by one, itself included.
+        """The update about this member for a direct message to a peer, or to the member itself.
 
-        A fault is told as a suspicion: so it is up to each hearer to wait for the refutation.
+        A faulty member is reported as suspect, so that each receiver waits for a refutation itself.
         """
         match self.status:
             case Status.ALIVE:
@@ -98,16 +99,16 @@ class Member:
                 return Suspect(node=self.name, incarnation=self.incarnation, accuser=self.accusers[0])
 
     def is_older_than(self, incarnation: int, status: Status) -> bool:
-        """Return whether that is news."""
+        """Return whether an update with this incarnation and status overrides the current state."""
         return (self.incarnation, self.status.rank) < (incarnation, status.rank)
 
     def has_stream(self, now: Usec, since: Usec) -> bool:
-        """Return whether its stream was heard at or after a time."""
+        """Return whether data arrived on its stream at or after ``since``."""
         return self.stream_heard is not None and since <= self.stream_heard <= now
 
     @property
     def view(self) -> MemberView:
-        """The facts."""
+        """A read-only copy of the state."""
         return MemberView(name=self.name, status=self.status, incarnation=self.incarnation,
                           accusers=self.accusers, attributes=self.profile.attributes)
 
@@ -132,12 +133,12 @@ class Members:
 
     @property
     def suspects(self) -> list[Member]:
-        """Members whose suspicion runs."""
+        """The members whose suspicion timer is running."""
         return list(self._suspects.values())
 
     @property
     def accused(self) -> list[Member]:
-        """Members that are suspected or held faulty."""
+        """The members that are suspect or faulty."""
         return [member for member in self._all.values() if member.status in (Status.SUSPECT, Status.FAULTY)]
 
     def get(self, name: NodeName) -> Member | None:
@@ -145,7 +146,7 @@ class Members:
         return self._all.get(name)
 
     def add(self, name: NodeName) -> Member:
-        """Add a member of whom nothing is known."""
+        """Add a member in its initial state."""
         member = self._all[name] = Member(name)
         return member
 
@@ -155,12 +156,12 @@ class Members:
         self._suspects.pop(name, None)
 
     def reachable(self) -> list[Member]:
-        """Return those worth talking to."""
+        """Return the members that are alive or suspect."""
         return [member for member in self._all.values() if member.is_reachable]
 
     def settle(self, member: Member, incarnation: int, status: Status, accusers: tuple[NodeName, ...] = (),
                suspicion: Suspicion | None = None) -> None:
-        """Note newer knowledge."""
+        """Apply a newer update to a member."""
         assert member.is_older_than(incarnation, status)
         member.incarnation, member.status, member.accusers = incarnation, status, accusers
         self.suspect(member, suspicion)

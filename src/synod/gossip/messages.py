@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What nodes say to each other in packets, which of it makes sense, and how much room it takes.
+"""The gossip messages, their validation, and upper bounds on their sizes.
 
-The receiver knows the sender from the seal of the packet; no message names it. A packet carries several
-messages, in any order and without any promise. The codec decides how they travel; here is only known an
-upper bound of their length, because packets are filled here.
+No message names its sender, because the receiver knows the sender from the packet's authentication. A packet
+carries several messages in any order, and may be lost. codec.py defines the wire format. The size bounds let
+the state machine fill a packet without encoding it.
 """
 
 import re
@@ -23,7 +23,7 @@ Attributes = tuple[tuple[str, str], ...]
 """Names and values, sorted by name, each name once."""
 
 COMPOUND_OVERHEAD_BYTES: Final = 8
-"""Around the messages of a packet."""
+"""The bytes that a packet needs in addition to its messages."""
 
 _ATTRIBUTE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]*")
 _ARRAY_BYTES: Final = 3
@@ -36,15 +36,15 @@ _TEXT_BYTES: Final = 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ping:
-    """Are you there?"""
+    """A direct probe, to which the receiver replies with an Ack."""
 
     seq: int
-    """Chosen by the asker; the answer repeats it."""
+    """Chosen by the sender. The Ack repeats it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PingRequest:
-    """Ask ``target`` for me whether it is there."""
+    """An indirect probe (SWIM's ping-req): asks the receiver to ping ``target`` for the sender."""
 
     seq: int
     target: NodeName
@@ -52,24 +52,24 @@ class PingRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ack:
-    """I am there; or, in answer to a PingRequest, the target is."""
+    """The reply to a Ping, or the reply to a PingRequest whose target has responded."""
 
     seq: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Nack:
-    """I asked the target of a PingRequest and have not heard it yet; so you and I can talk."""
+    """The target of a PingRequest has not responded in time. Shows that the helper is reachable."""
 
     seq: int
 
 
-# Rumours
+# Updates
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alive:
-    """``node`` says that it lives; only itself ever raises its incarnation."""
+    """``node`` is alive. Only that node itself increments its incarnation."""
 
     node: NodeName
     incarnation: int
@@ -77,11 +77,11 @@ class Alive:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Suspect:
-    """``accuser`` says that ``node`` did not answer."""
+    """``accuser`` suspects ``node``, because a probe failed."""
 
     node: NodeName
     incarnation: int
-    """The newest of the node that the accuser knows."""
+    """The node's newest incarnation that the accuser knows."""
 
     accuser: NodeName
 
@@ -97,20 +97,20 @@ class Faulty:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Profile:
-    """All attributes of ``node``; the greatest (incarnation, sequence) is in force."""
+    """All attributes of ``node``. The profile with the greatest (incarnation, sequence) applies."""
 
     node: NodeName
     incarnation: int
-    """Of the node when it said so."""
+    """The node's incarnation when it created the profile."""
 
     sequence: int
-    """Counts its changes, over all incarnations of one life."""
+    """Counts the changes of the profile, across all incarnations of one run of the node."""
 
     attributes: Attributes
 
     @property
     def version(self) -> tuple[int, int]:
-        """The greatest is in force."""
+        """The value by which profiles are ordered. The greatest applies."""
         return self.incarnation, self.sequence
 
 
@@ -119,20 +119,20 @@ class Profile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Digest:
-    """Checksums of all that the sender knows, to find out what differs."""
+    """Checksums of the sender's state, with which the receiver finds differences."""
 
     checksums: tuple[int, ...]
-    """One for each bucket of names, 32 bits."""
+    """A 32-bit checksum for each bucket of node names."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Version:
-    """How new the sender's knowledge of one node is."""
+    """The version of the sender's state for one node."""
 
     node: NodeName
     incarnation: int
     rank: int
-    """Of its status within the incarnation, see members.py."""
+    """The rank of the node's status within the incarnation; see members.py."""
 
     profile_incarnation: int
     profile_sequence: int
@@ -140,11 +140,11 @@ class Version:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Versions:
-    """What the sender knows of nodes in buckets that differ."""
+    """The sender's versions of the nodes in buckets that differ."""
 
     rows: tuple[Version, ...]
     is_answer: bool
-    """Whether to send rumours only, and no versions back: an exchange ends after two of these."""
+    """Whether this replies to a Versions message. The receiver then sends only updates, and no versions."""
 
 
 Rumour = Alive | Suspect | Faulty | Profile
@@ -152,7 +152,7 @@ Message = Ping | PingRequest | Ack | Nack | Rumour | Digest | Versions
 
 
 def is_attribute_name(text: str) -> bool:
-    """Return whether an attribute may be called so."""
+    """Return whether ``text`` is a valid attribute name."""
     return len(text) <= ATTRIBUTE_NAME_LENGTH_MAX and _ATTRIBUTE.fullmatch(text) is not None
 
 
@@ -171,7 +171,7 @@ def problem_with(attributes: Attributes) -> str | None:
 
 
 def is_sensible(message: Message) -> bool:
-    """Whether a peer that follows the protocol could have sent it; types are the codec's concern."""
+    """Whether a correct peer could have sent the message. The codec has already checked the types."""
     match message:
         case Suspect():
             return _is_rumour(message) and is_node_name(message.accuser) and message.accuser != message.node
@@ -201,7 +201,7 @@ def _is_rumour(message: Rumour) -> bool:
 
 
 def bytes_max(message: Message) -> int:
-    """Return at least as many bytes as the message takes within a packet; both ends hold sensible ones."""
+    """Return an upper bound on the encoded size of a message that passes is_sensible()."""
     match message:
         case Ping() | Ack() | Nack():
             return _ARRAY_BYTES + _INT_BYTES
@@ -221,7 +221,7 @@ def bytes_max(message: Message) -> int:
 
 
 def row_bytes_max(row: Version) -> int:
-    """Return the same of one row."""
+    """Return an upper bound on the encoded size of a row of Versions."""
     return _ARRAY_BYTES + _text(row.node) + 4 * _INT_BYTES
 
 

@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """This node's announcements about itself: that it is alive, its attributes, and its departure.
 
-Nobody else ever raises this node's incarnation. What others believe of it is either what it said, or an
-accusation, or what an earlier life of it said; each of the latter two is answered with an incarnation that
-is newer than all of that.
+Only this node increments its incarnation. An update about it is either its own announcement, a suspicion, or
+an announcement from an earlier run. The node overrides the last two by announcing a higher incarnation.
 """
 
 from synod.base.ids import NodeName
@@ -14,7 +13,7 @@ from synod.gossip.timing import COUNT_MAX
 
 
 class Myself:
-    """This node, as the others are to know it."""
+    """The state that this node announces about itself."""
 
     def __init__(self, state: State, incarnation: int) -> None:
         self._state = state
@@ -24,14 +23,14 @@ class Myself:
 
     @property
     def rumour(self) -> Alive | Faulty:
-        """The latest word."""
+        """The update with this node's current status."""
         name = self._state.name
         if self.is_leaving:
             return Faulty(node=name, incarnation=self.incarnation, accuser=name)
         return Alive(node=name, incarnation=self.incarnation)
 
     def announce(self) -> None:
-        """Say everything anew."""
+        """Queue this node's status and profile for dissemination."""
         self._state.queue.add(self.rumour)
         self._state.queue.add(self.profile)
 
@@ -41,7 +40,7 @@ class Myself:
         self._state.queue.add(self.rumour)
 
     def set_attribute(self, name: str, value: str | None) -> None:
-        """Change one attribute, or reject that."""
+        """Change an attribute, or emit AttributeRejected if the result is invalid."""
         changed = {known: text for known, text in self.profile.attributes if known != name}
         if value is not None:
             changed[name] = value
@@ -54,7 +53,7 @@ class Myself:
             self._state.queue.add(self.profile)
 
     def hear(self, rumour: Rumour) -> None:
-        """Correct what others believe of this node."""
+        """Handle an update about this node, and override it if it is wrong."""
         match rumour:
             case Alive(incarnation=incarnation):
                 if incarnation > self.incarnation:
@@ -79,7 +78,7 @@ class Myself:
             state.effects.append(Refuted(accuser=accuser, incarnation=self.incarnation))
 
     def _outlive(self, incarnation: int) -> None:
-        """Make all that an earlier life said the older news."""
+        """Override all updates from an earlier run, by announcing an incarnation above ``incarnation``."""
         if incarnation + 1 < COUNT_MAX:
             self.incarnation = incarnation + 1
             self._say_profile(self.profile.attributes)

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""From rumours and failed probes to what this node thinks of each member. SWIM, section 4.2.
+"""Derives each member's status from updates and failed probes (SWIM, section 4.2).
 
-Every piece of news is believed if it is the newer one, told on, and reported to the rest of the node when
-the status changes. A member whose stream is heard is never declared faulty by this node: others may, and the
-accused itself will hear of it and refute.
+A newer update is applied and disseminated, and a change of status is reported to the host. This node never
+declares a member faulty while data arrives on its stream. Other nodes may do so; the member then receives
+that update and refutes it.
 """
 
 from dataclasses import replace
@@ -27,14 +27,14 @@ class Opinions:
 
     @property
     def deadline(self) -> Usec | None:
-        """When the next suspicion ends; none does while this node is cut off by its own link."""
+        """When the next suspicion times out. None while this node's own link is down."""
         if self._state.deaf_since is not None:
             return None
         return min((member.suspicion.deadline for member in self._state.members.suspects
                     if member.suspicion is not None), default=None)
 
     def hear(self, rumour: Rumour) -> None:
-        """Digest a rumour, about whomever."""
+        """Handle an update about any node."""
         if rumour.node == self._state.name:
             self._myself.hear(rumour)
             return
@@ -53,13 +53,13 @@ class Opinions:
                 self._learn(member, rumour)
 
     def accuse(self, member: Member) -> None:
-        """Say that a member did not answer this node."""
+        """Suspect a member that failed this node's probe."""
         if member.is_reachable:
-            known = max(1, member.incarnation)  # of a member never heard of, the least possible
+            known = max(1, member.incarnation)  # 1 is the lowest valid incarnation
             self.hear(Suspect(node=member.name, incarnation=known, accuser=self._state.name))
 
     def refutation(self, accusation: Suspect | Faulty) -> Alive | None:
-        """Return what shows an accusation to be out of date, once it was heard; None: nothing does."""
+        """Return the Alive that overrides an already handled suspicion, or None if there is none."""
         member = self._state.members.get(accusation.node)
         if accusation.node == self._state.name:
             word: Rumour | None = self._myself.rumour
@@ -68,7 +68,7 @@ class Opinions:
         return word if isinstance(word, Alive) and word.incarnation > accusation.incarnation else None
 
     def tick(self) -> None:
-        """Draw the conclusion from suspicions that nobody refuted in time."""
+        """Declare members faulty whose suspicion has timed out, unless their stream shows them alive."""
         state = self._state
         for member in state.members.suspects if state.deaf_since is None else ():
             suspicion = member.suspicion
@@ -80,7 +80,7 @@ class Opinions:
                 self.hear(Faulty(node=member.name, incarnation=member.incarnation, accuser=state.name))
 
     def postpone(self, span: Usec) -> None:
-        """Take time that this node missed off all suspicions."""
+        """Extend all suspicions by time that this node has missed."""
         for member in self._state.members.suspects:
             if member.suspicion is not None:
                 self._state.members.suspect(member, member.suspicion.postponed(span))

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What all parts of gossip share: members, rumours, health, and the one way out."""
+"""The state that all parts of gossip share: members, queued updates, local health and effects."""
 
 from collections.abc import Sequence
 from typing import Final, TypeVar
@@ -32,11 +32,11 @@ class State:
         self.health = Health()
         self.now = Usec(0)
         self.deaf_since: Usec | None = None
-        """Since when this node's own link is down: whoever is missed then is missed because of that."""
+        """When this node's own link went down, or None. Probes that fail meanwhile cause no suspicion."""
         self.effects: list[Effect] = []
 
     def send(self, peer: NodeName, *messages: Message) -> None:
-        """Send a packet with these messages and as many rumours as fit."""
+        """Send a packet with these messages, and piggyback as many updates as fit."""
         room = ROOM - sum(bytes_max(message) for message in messages)
         assert room >= 0
         taken = self.queue.take(room, self.timing.retransmits(self.members.nodes))
@@ -45,7 +45,7 @@ class State:
             self.effects.append(SendPacket(peer=peer, messages=(*messages, *rumours)))
 
     def some(self, items: Sequence[_T], count: int) -> list[_T]:
-        """Return up to ``count`` different ones, drawn at random."""
+        """Return up to ``count`` distinct items, chosen at random."""
         rest = list(items)
         drawn = min(count, len(rest))
         for place in range(drawn):

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How long an accusation waits for its refutation.
+"""The suspicion timeout, after which a suspect member is declared faulty.
 
-Decides one thing: the moment at which a suspected member counts as faulty. Refuses to know who accuses, why,
-and what follows. The more nodes say independently that a member does not answer, the less it is the fault of
-the one who said so first; hence the wait shrinks from the longest towards the shortest with the logarithm of
-the number of accusers (Lifeguard, section IV.B).
+The more nodes suspect a member independently, the less likely it is that the first accuser is at fault. So
+the timeout shrinks from the longest to the shortest value with the logarithm of the number of accusers
+(Lifeguard, section IV.B).
 """
 
 from dataclasses import dataclass, replace
@@ -16,24 +15,24 @@ from synod.base.usec import Usec
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Suspicion:
-    """An accusation, and who shares it."""
+    """A suspicion of a member, with the nodes that have confirmed it."""
 
     began: Usec
     shortest: Usec
-    """Wait once ``confirmations`` others have joined the first accuser."""
+    """The timeout once ``confirmations`` other nodes have confirmed the suspicion."""
 
     longest: Usec
-    """Wait while nobody has."""
+    """The timeout without any confirmation."""
 
     confirmations: int
-    """0: nobody else could, so the wait is the shortest from the beginning."""
+    """The confirmations needed for the shortest timeout. With 0, it applies from the beginning."""
 
     accusers: tuple[NodeName, ...]
-    """In the order in which they were heard; never empty."""
+    """The accusers in the order in which their updates arrived. Never empty."""
 
     @property
     def timeout_usec(self) -> Usec:
-        """From the beginning to the deadline."""
+        """The time from ``began`` to the deadline."""
         if self.confirmations == 0:
             return self.shortest
         share = log(len(self.accusers)) / log(self.confirmations + 1)
@@ -41,15 +40,15 @@ class Suspicion:
 
     @property
     def deadline(self) -> Usec:
-        """When the member counts as faulty, unless it has refuted."""
+        """When the member is declared faulty, unless it has refuted the suspicion."""
         return Usec(self.began + self.timeout_usec)
 
     def joined_by(self, accuser: NodeName) -> "Suspicion":
-        """Return it with one accuser more, or as it is when that says nothing new."""
+        """Return the suspicion with another accuser, or ``self`` if that accuser changes nothing."""
         if accuser in self.accusers or len(self.accusers) > self.confirmations:
             return self
         return replace(self, accusers=(*self.accusers, accuser))
 
     def postponed(self, span: Usec) -> "Suspicion":
-        """Return it with a deadline later by time that does not count."""
+        """Return the suspicion with its deadline extended by ``span``."""
         return replace(self, began=Usec(self.began + span))

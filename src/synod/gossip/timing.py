@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How often gossip asks, how long it waits, and how much it says: every number, each with its reason.
+"""The intervals, timeouts and size limits of gossip, each with its reason.
 
 SWIM is Das, Gupta and Motivala, "SWIM: Scalable Weakly-consistent Infection-style Process Group Membership
-Protocol" (2002); Lifeguard is Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More
-Accurate Failure Detection" (2018). The defaults are those with which memberlist runs on local networks: they
-were measured, and gossip is not what a takeover waits for (architecture, decision 13).
+Protocol" (2002). Lifeguard is Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More
+Accurate Failure Detection" (2018). The defaults are memberlist's defaults for local networks. They are based
+on measurements, and a takeover does not wait for gossip's timeouts (docs/decisions/cluster.md).
 """
 
 from dataclasses import dataclass
@@ -14,43 +14,47 @@ from typing import Final
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 
 COMPOUND_BYTES_MAX: Final = 1280
-"""All messages of one packet: what remains of 1400 bytes once it is sealed, see net/sealed.py."""
+"""The limit on all messages of a packet, so that it fits in 1400 bytes when sealed (net/sealed.py)."""
 
 MESSAGES_MAX: Final = 255
-"""Messages in one packet."""
+"""The most messages in a packet."""
 
 ATTRIBUTES_MAX: Final = 32
-"""Attributes of one node: they are for placement, not for monitoring."""
+"""The most attributes of a node. They are meant for placement, not for monitoring."""
 
 ATTRIBUTES_BYTES_MAX: Final = 900
-"""All names and values of one node, three bytes extra for each: with a ping they fit into one packet."""
+"""The limit on a node's attribute names and values with overhead, so that they fit in a packet with a ping.
+"""
 
 ATTRIBUTE_NAME_LENGTH_MAX: Final = 64
-"""Characters of an attribute's name."""
+"""The most characters in an attribute's name."""
 
 COUNT_MAX: Final = 1 << 62
-"""Incarnations and sequences stay below: out of reach, and any encoding carries them."""
+"""The bound on incarnations and sequence numbers. It is never reached, and fits any encoding."""
 
 HEALTH_SCORE_MAX: Final = 7
 """Worst local health: probes then take eight times as long (Lifeguard, section IV.A)."""
 
 FAULTY_PINGS_MAX: Final = 3
-"""Faulty members told so in one period: a healed partition is noticed soon, a dead rack costs little."""
+"""The most faulty members pinged per period: a healed partition is noticed soon, and a dead rack is cheap.
+"""
 
 RELAYS_MAX: Final = 64
-"""Probes under way on behalf of others; a cluster in which more are needed has other worries."""
+"""The most pings in progress on behalf of other members. A working cluster needs far fewer."""
 
 REFUTATIONS_MAX: Final = 10
-"""Accusations in one packet that are answered with what refutes them: in any case they fit into one."""
+"""The most refutations in the reply to a packet. That many always fit in a packet."""
 
 BLOCKED_PROBES: Final = 3
-"""Probes in a row that only a stream saved before datagrams count as blocked: 5 % loss does not do that."""
+"""The failed probes in a row, with a working stream, that mean blocked datagrams; 5 % loss does not suffice.
+"""
 
 BUCKETS: Final = 64
-"""Checksums in a digest: 5000 members make 78 each, so that one difference costs two packets to find."""
+"""The checksums in a digest. With 5000 members a bucket has 78, so a difference costs two packets to find.
+"""
 
 EXCHANGE_PACKETS_MAX: Final = 8
-"""Packets in answer to one of an exchange: 10 kB; what is left over waits for the next."""
+"""The most packets in a reply of an exchange: 10 kB. The rest waits for the next exchange."""
 
 _PROBE_INTERVAL: Final = Usec(1 * USEC_PER_SEC)
 _CALM_INTERVAL: Final = Usec(10 * USEC_PER_SEC)
@@ -65,49 +69,49 @@ _STALL: Final = Usec(250 * USEC_PER_MSEC)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timing:
-    """Periods, timeouts and multipliers; all nodes of a cluster should use the same."""
+    """Intervals, timeouts and multipliers. All nodes of a cluster should use the same values."""
 
     probe_interval: Usec = _PROBE_INTERVAL
-    """One member is probed in each: the load does not depend on the size of the cluster."""
+    """The protocol period. Each has one probe, so the load does not depend on the size of the cluster."""
 
     calm_interval: Usec = _CALM_INTERVAL
-    """Between probes while streams watch all members; a firewall that drops them is found so much later."""
+    """The probe interval while all members have streams. Blocked datagrams are detected that much later."""
 
     probe_timeout: Usec = _PROBE_TIMEOUT
-    """Silence after which others are asked to try; half the interval leaves them the other half."""
+    """The timeout of a direct probe. It leaves the second half of the period for the indirect probe."""
 
     nack_timeout: Usec = _NACK_TIMEOUT
-    """Silence after which a helper says that it got no answer: before the asker's period ends."""
+    """The time after which a helper sends a nack, which must arrive before the requester's period ends."""
 
     helpers: int = 3
-    """Others asked to try: at 5 % loss a living member is missed once in 10000 probes."""
+    """The helpers of an indirect probe. At 5 % packet loss, a live member fails 1 in 10000 probes."""
 
     suspicion_mult: int = 4
-    """Least wait for a refutation in probe intervals, times the logarithm of the size."""
+    """The shortest suspicion timeout is this many periods, times the logarithm of the cluster size."""
 
     suspicion_max_mult: int = 6
-    """How much longer a lonely accuser waits: it may be the one in trouble (Lifeguard, section IV.B)."""
+    """The factor for an unconfirmed suspicion, whose accuser may be at fault (Lifeguard, section IV.B)."""
 
     gossip_interval: Usec = _GOSSIP_INTERVAL
-    """Between two rounds of rumours, only while there are any."""
+    """The interval between rounds of dissemination, while updates are queued."""
 
     gossip_nodes: int = 3
-    """Members told in one round."""
+    """The number of members that get updates in a round."""
 
     retransmit_mult: int = 4
-    """Times a rumour is sent by each who knows it, times the logarithm of the size (SWIM, section 4.1)."""
+    """Each node sends an update this often, times the logarithm of the cluster size (SWIM, section 4.1)."""
 
     exchange_interval: Usec = _EXCHANGE_INTERVAL
-    """Between two comparisons with a random member; they repair what rumours missed."""
+    """The interval between exchanges with a random member, which repair lost updates."""
 
     exchange_soon: Usec = _EXCHANGE_SOON
-    """The same after a member was added or a comparison brought news."""
+    """The longest delay of an exchange after a member was added, or an exchange found newer state."""
 
     stream_fresh: Usec = _STREAM_FRESH
-    """A stream heard so lately proves life; more than twice what streams take to notice a loss."""
+    """How long data on a stream proves a member alive: over twice the streams' heartbeat timeout."""
 
     stall: Usec = _STALL
-    """Delay of a step from which this node counts as having stood still: half the probe's timeout."""
+    """The delay of a step beyond which this node counts as stalled: half the probe timeout."""
 
     def __post_init__(self) -> None:
         if not 0 < self.nack_timeout < self.probe_timeout < self.probe_interval:
@@ -118,18 +122,18 @@ class Timing:
             raise ValueError("need intervals > 0")
 
     def suspicion_shortest(self, nodes: int) -> Usec:
-        """Return how long an accusation waits once enough others share it."""
+        """Return the suspicion timeout once enough members have confirmed the suspicion."""
         return Usec(int(self.suspicion_mult * max(1.0, log10(nodes)) * self.probe_interval))
 
     def confirmations(self, nodes: int) -> int:
-        """Return how many accusers beside the first are enough; 0 where there could not be as many."""
+        """Return the confirmations needed for the shortest timeout, or 0 if the cluster is too small."""
         wanted = self.suspicion_mult - 2
         return wanted if nodes - 2 >= wanted else 0
 
     def retransmits(self, nodes: int) -> int:
-        """Return how often one node sends one rumour."""
+        """Return how often each node sends an update."""
         return self.retransmit_mult * ceil(log10(nodes + 1))
 
     def exchange_period(self, nodes: int) -> Usec:
-        """Return the time between two exchanges: above 32 nodes it grows with every doubling."""
+        """Return the time between exchanges. Above 32 nodes, it grows with each doubling of the cluster."""
         return Usec(self.exchange_interval * (1 + max(0, ceil(log2(nodes / 32)))))
