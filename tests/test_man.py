@@ -16,12 +16,14 @@ from conformance.outcome import read
 from conformance.table import table
 from synod import __version__
 from synod.base.exits import ExitStatus
+from synod.base.messages import MessageId
 from synod.cli.common.output import JSON_MODES
 from synod.cli.main import INTERRUPTED, synodctl
 from synod.config.finding import CODES
 from synod.config.keys import KEYS, SYSTEMD_KEYS
 from synod.config.schema import SETTINGS
 from synod.config.verify.linter import verify
+from synod.model import commands as log_commands
 from tests.paths import GOLDEN, ROOT
 
 PAGES = sorted((ROOT / "man").glob("*.rst"))
@@ -63,7 +65,8 @@ def every_page() -> pytest.MarkDecorator:
 def test_all_pages_are_there() -> None:
     assert [page.name for page in PAGES] == [
         "fence_synod_lab.8.rst", "synod-address@.service.8.rst",
-        "synod-dependency.7.rst", "synod-generator.8.rst", "synod-unit.5.rst", "synod.7.rst",
+        "synod-dependency.7.rst", "synod-differences.7.rst", "synod-generator.8.rst",
+        "synod-unit.5.rst", "synod.7.rst",
         "synod.conf.5.rst", "synod.fence.5.rst", "synodctl.1.rst", "synodd.8.rst",
     ]  # fmt: skip
 
@@ -216,7 +219,7 @@ def test_keys_that_are_not_carried_are_not_described_as_keys() -> None:
 def test_the_table_of_dependencies_is_that_of_the_record() -> None:
     lines = table(read(GOLDEN / "conformance/trixie.jsonl"))
     text = "\n".join(f"    {line}" for line in lines)
-    assert text in section("synod-unit.5", "DIFFERENCES FROM SYSTEMD")
+    assert text in section("synod-differences.7", "TABLE OF DEPENDENCIES")
 
 
 def test_findings_agree() -> None:
@@ -224,17 +227,60 @@ def test_findings_agree() -> None:
     assert found == [(code, severity.value) for code, (severity, _) in CODES.items()]
 
 
-def test_the_example_of_a_role_is_as_it_should_be(tmp_path: Path) -> None:
-    text = section("synod-unit.5", "ROLES").partition("::\n\n")[2]
-    example = re.match(r"(?: {4}.*\n|\n)+", text)
-    assert example is not None
-    folder = tmp_path / "etc/systemd/system"
-    folder.mkdir(parents=True)
-    (folder / "db.service").write_text("[Service]\nType=notify\nExecStart=/usr/sbin/db\n")
-    for name, lines in re.findall(r"^ {4}# /(.*)\n((?: {4}[^#].*\n)+)", example[0], re.M):
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text(dedent(lines))
+# The units that the examples annotate, reduced to the settings that the linter reads. The first five follow
+# Debian's packages. With the two targets, a mount that the boot waits for is an ordering cycle.
+INSTALLED = {
+    "haproxy.service": "[Service]\nType=notify\nExecStart=/usr/sbin/haproxy\nKillMode=mixed\nRestart=always",
+    "nginx.service": "[Service]\nType=forking\nExecStart=/usr/sbin/nginx\nKillMode=mixed\nTimeoutStopSec=5",
+    "postgresql@.service": "[Service]\nType=forking\nExecStart=/usr/bin/pg_ctlcluster\nTimeoutStopSec=1h",
+    "redis-server.service": "[Service]\nType=notify\nExecStart=/usr/bin/redis-server\nTimeoutStopSec=0",
+    "prometheus-node-exporter.service": "[Service]\nExecStart=/usr/bin/prometheus-node-exporter",
+    "db.service": "[Service]\nType=notify\nExecStart=/usr/sbin/db",
+    "app.service": "[Service]\nExecStart=/usr/sbin/app\nTimeoutStopSec=5",
+    "app.socket": "[Socket]\nListenStream=8080",
+    "sysinit.target": "[Unit]\nAfter=local-fs.target",
+    "local-fs.target": "[Unit]\nDefaultDependencies=no",
+}
+
+
+def examples() -> dict[str, dict[str, str]]:
+    """Return the files (path -> text) that synod-unit(5) shows, by the title of their section."""
+    parts = re.split(r"^(\S.*)\n[=-]{4,}\n", source("synod-unit.5"), flags=re.M)
+    found = {
+        title: dict(re.findall(r"^ {4}# /(.*)\n((?: {4}[^#].*\n)+)", text, re.M))
+        for title, text in zip(parts[1::2], parts[2::2], strict=True)
+    }
+    return {title: files for title, files in found.items() if files}
+
+
+def test_no_example_is_overlooked() -> None:
+    assert {"A floating address", "A group", "A database", "ROLES"} <= set(examples())
+    annotations = sum("[X-Synod]" in text for files in examples().values() for text in files.values())
+    assert annotations == len(re.findall(r"^ +\[X-Synod\]$", source("synod-unit.5"), re.M))
+
+
+@pytest.mark.parametrize("title", examples())
+def test_verify_finds_nothing_in_an_example(title: str, tmp_path: Path) -> None:
+    packaged = shutil.copytree(ROOT / "units", tmp_path / "usr/lib/systemd/system")
+    for name, text in INSTALLED.items():
+        (packaged / name).write_text(f"{text}\n")
+    for name, text in examples()[title].items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(dedent(text))
     assert verify(tmp_path) == []
+
+
+# The page synod(7)
+
+
+def test_the_message_ids_and_log_entries_that_it_names_exist() -> None:
+    text = source("synod.7")
+    ids = set(re.findall(r"MESSAGE_ID=(\w+)", text))
+    assert ids
+    assert ids <= {message.value for message in MessageId}
+    entries = set(re.findall(r"\*(\w+)\*\s+entry", text))
+    assert entries
+    assert entries <= set(vars(log_commands))
 
 
 # The page synod.conf(5)

@@ -3,7 +3,7 @@
 
 systemd.unit(5) determines which units must be up and down after each command. In addition, a unit may be up
 if it once stopped with another unit and has not been stopped explicitly since. This is the first intended
-difference in synod-unit(5).
+difference in synod-differences(7).
 """
 
 import itertools

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The intended differences between one node and the cluster, numbered as in synod-unit(5)."""
+"""The intended differences between one node and the cluster, numbered as in synod-differences(7)."""
 
 from typing import Final
 

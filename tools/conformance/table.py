@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The table of synod-unit(5): how a unit reacts to an event of its provider, for each dependency."""
+"""The table of synod-differences(7): how a unit reacts to an event of its provider, for each dependency."""
 
 from collections.abc import Mapping
 from typing import Final

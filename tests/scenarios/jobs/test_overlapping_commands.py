@@ -21,7 +21,7 @@ AT_REST: Final = ("systemctl start", "synodctl start")
 RUNNING: Final = ("systemctl stop", "synodctl stop", "systemctl restart")
 LATER: Final = (*AT_REST, *RUNNING)
 UNHEARD: Final = [(first, "systemctl stop web") for first in ("synodctl start web", "systemctl restart db")]
-"""Stopping a unit that is down here, or that the cluster is stopping, is no request: synod-unit(5)."""
+"""Stopping a unit that is down here, or that the cluster stops, is no request: synod-differences(7)."""
 PAIRS: Final = [
     (f"{first} {one}", f"{second} {other}")
     for first in LATER for one in HOMES for second in LATER for other in HOMES

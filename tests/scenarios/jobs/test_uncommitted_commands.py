@@ -83,7 +83,7 @@ def test_a_start_right_after_that_stop_is_made(up: tuple[str, ...], stop_usec: i
         world = pair("", *up)
         call = run_commands(world, ("start", stop_usec), ("stop", later_usec), ("start", SEC))
         is_lost = where(world, "web") != "c"
-        # As synod-unit(5) says: the unit is up, and the agent has yet to close its gate for the stop.
+        # As synod-differences(7) says: the unit is up, and the agent has yet to close its gate for the stop.
         premise(not is_lost or call.ended > call.begun, "the start has to ask at the gate")
         if is_lost or (call.status != 0 and stop_usec < 10 * MSEC):
             wrong.append(later_usec)
@@ -179,7 +179,7 @@ def test_a_gate_that_has_hung_up_is_forgotten() -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_start_that_replaces_a_stop_arrives_before_the_cluster_stops_the_unit(seed: int) -> None:
-    """From when the gate is closed: before that nobody hears of the start, see synod-unit(5)."""
+    """From when the gate is closed: before that nobody hears of the start, see synod-differences(7)."""
     wrong = []
     for later_usec in range(0, 7 * MSEC, MSEC):
         world = cluster(on("web", "c"), seed=seed)

@@ -2,7 +2,7 @@
 """I3 for After= without a requirement: a job waits for a running job of an ordered unit on another node.
 
 Either unit may run without the other, so only jobs in progress matter. The check keeps to the limits that
-synod-unit(5) describes under After=: the other job began early enough to be reported, and the two nodes were
+synod-differences(7) lists under ORDER: the other job began early enough to be reported, and both nodes were
 connected all the time.
 """
 
