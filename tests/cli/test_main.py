@@ -132,10 +132,10 @@ def test_every_query_that_breaks_off_is_exit_7(
     (("begin", "db"), "No such command 'begin'; try: synodctl --help"),
     (("start",), "Missing argument 'UNIT'; try: synodctl start --help"),
     (("start", "a b"), "Invalid value for 'UNIT': 'a b' is not a unit name; try: synodctl start --help"),
-    (("move", "db", "n.a"), "Invalid value for 'NODE': 'n.a' is not a node name: the first label of a host "
-                            "name; try: synodctl move --help"),
-    (("ticket", "grant", "a b"), "Invalid value for 'TICKET': 'a b' is not a ticket: up to 63 letters, "
-                                 "digits and _.:-; try: synodctl ticket --help"),
+    (("move", "db", "n.a"), "Invalid value for 'NODE': 'n.a' is not a node name (a host name without its "
+                            "domain); try: synodctl move --help"),
+    (("ticket", "grant", "a b"), "Invalid value for 'TICKET': 'a b' is not a ticket name (up to 63 "
+                                 "letters, digits and _.:-); try: synodctl ticket --help"),
     (("set-property", "Strategy"), "Invalid value for 'NAME=VALUE': write Strategy=VALUE; Strategy= resets "
                                    "it; try: synodctl set-property --help"),
     (("set-property", "Speed=9"), "Invalid value for 'NAME=VALUE': 'Speed' is not a cluster property; "
@@ -210,7 +210,7 @@ def test_a_list_of_another_shape_is_not_understood(
     agent.answers(final(data=data))
     ran = synodctl("list-units")
     assert (ran.status, ran.out) == (1, "")
-    assert "not understood; is it of another version?" in ran.err
+    assert "cannot parse the agent's reply; the agent may run a different version" in ran.err
 
 
 def test_version(synodctl: Synodctl) -> None:

@@ -64,7 +64,7 @@ def test_an_annotation_that_is_taken_away(root: Path, tmp_path: Path) -> None:
 
 
 def test_what_is_wrong_is_one_line(root: Path, tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="is no file"):
+    with pytest.raises(UsageError, match="is not a file"):
         edits(root, [tmp_path / "web.service"], [], Host())
     with pytest.raises(UsageError, match="neither a unit file nor a drop-in"):
         edits(root, [write(tmp_path, "new/web.txt", "")], [], Host())

@@ -85,7 +85,7 @@ def test_empty_assignments_reset():
         ("[Device]\nAgent=fence_apc\n", "rack.fence: [Device] names no node"),
         ("[Device]\nAgent=poweroff\n", ":2: [Device] Agent=: 'poweroff' is neither the name of a"),
         ("[Device]\nAgent=fence_apc; reboot\n", ":2: [Device] Agent=: 'fence_apc; reboot' is neither"),
-        (LEAST + "Nodes=no/de\n", ":4: [Device] Nodes=: 'no/de' is neither a node's name nor a pattern"),
+        (LEAST + "Nodes=no/de\n", ":4: [Device] Nodes=: 'no/de' is neither a node name nor a pattern"),
         (LEAST + "PortMap=node1\n", ":4: [Device] PortMap=: 'node1' is not NODE:PORT"),
         (LEAST + "PortMap=node1:\n", ":4: [Device] PortMap=: 'node1:' is not NODE:PORT"),
         (LEAST + "PortMap=a_b:1\n", ":4: [Device] PortMap=: 'a_b:1' is not NODE:PORT"),
@@ -94,13 +94,13 @@ def test_empty_assignments_reset():
         (LEAST + "TimeoutSec=0\n", ":4: [Device] TimeoutSec=: a time span above 0"),
         (LEAST + "Action=kill\n", ":4: [Device] Action=: 'kill' is not one of off, reboot"),
         (LEAST + "Verify=maybe\n", ":4: [Device] Verify=: 'maybe' is neither yes nor no"),
-        (LEAST + "[Options]\naction=on\n", ":5: [Options] action=: is set for each request"),
-        (LEAST + "[Options]\nPort=3\n", ":5: [Options] Port=: is set for each request"),
-        (LEAST + "[Options]\na b=3\n", ":5: [Options] a b=: an option's name has"),
-        (LEAST + "[Options]\na=\x07\n", ":5: [Options] a=: an option's value is one line of printable"),
-        (LEAST + "[Options]\nthe-secret\n", ":5: this is no OPTION=VALUE"),
+        (LEAST + "[Options]\naction=on\n", ":5: [Options] action=: Synod sets this option"),
+        (LEAST + "[Options]\nPort=3\n", ":5: [Options] Port=: Synod sets this option"),
+        (LEAST + "[Options]\na b=3\n", ":5: [Options] a b=: the name may contain only"),
+        (LEAST + "[Options]\na=\x07\n", ":5: [Options] a=: the value must be one line of printable"),
+        (LEAST + "[Options]\nthe-secret\n", ":5: expected OPTION=VALUE"),
         (LEAST + "[Dev\n", ":4: '[Dev' is not a section header"),
-        ("Agent=fence_apc\n" + LEAST, ":1: 'Agent=' stands outside of any section"),
+        ("Agent=fence_apc\n" + LEAST, ":1: 'Agent=' is outside of any section"),
         (LEAST + "[Options]\na=" + "x" * OPTIONS_BYTES_MAX, "[Options] are longer than 16384 bytes"),
     ],
 )
@@ -163,13 +163,13 @@ def test_what_others_can_read_or_write_is_refused(tmp_path, mode):
     config = load_fence(tmp_path)
     assert config.devices == ()
     cure = f"try: chown root {path}; chmod 600 {path}"
-    assert config.problems == (f"{path}: passwords in it are not safe from others; {cure}",)
+    assert config.problems == (f"{path}: other users can access the passwords in this file; {cure}",)
 
 
 @pytest.mark.root
 def test_what_belongs_to_someone_else_is_refused(tmp_path):
     os.chown(write(tmp_path, "a.fence"), 65534, 0)
-    assert "are not safe from others" in load_fence(tmp_path).problems[0]
+    assert "other users can access the passwords" in load_fence(tmp_path).problems[0]
 
 
 def test_what_is_no_file_is_refused(tmp_path):
@@ -184,7 +184,7 @@ def test_two_devices_for_one_node_are_refused_when_it_comes_to_that(tmp_path):
     write(tmp_path, "a.fence", LEAST.replace("node1", "node*"))
     write(tmp_path, "b.fence")
     config = load_fence(tmp_path)
-    with pytest.raises(ConfigError, match=r"a\.fence and .*b\.fence both name 'node1'; a node has one"):
+    with pytest.raises(ConfigError, match=r"a\.fence and .*b\.fence both name 'node1'; remove it from one"):
         config.device_of(NODE1)
     device = config.device_of(NODE2)
     assert device is not None

@@ -138,10 +138,10 @@ def test_unknown_names_warn_with_their_place(tmp_path):
         ("[Cluster]\n\nAddress=here\n", ":3: [Cluster] Address=: "),
         ("[Agent]\nLogLevel=loud\n", ":2: [Agent] LogLevel=: "),
         ("[Cluster\n", ":1: '[Cluster' is not"),
-        ("[Log]\nHeartbeatSec=700ms\n", ":2: [Log] ElectionTimeoutSec= is to be"),
-        ("[Log]\nElectionTimeoutSec=100ms\nHeartbeatSec=10ms\n", ":2: [Log] ElectionTimeoutSec= is to be"),
+        ("[Log]\nHeartbeatSec=700ms\n", ":2: [Log] ElectionTimeoutSec= must be"),
+        ("[Log]\nElectionTimeoutSec=100ms\nHeartbeatSec=10ms\n", ":2: [Log] ElectionTimeoutSec= must be"),
         ("[Log]\nLog=etcd\n", ":2: [Log] Log=etcd needs [Etcd] Endpoints=, which is not set"),
-        ("[Etcd]\nEndpoints=etcd1:2379\n", ":2: [Etcd] Endpoints=: 'etcd1:2379' is no URL like https://"),
+        ("[Etcd]\nEndpoints=etcd1:2379\n", ":2: [Etcd] Endpoints=: 'etcd1:2379' is not a URL like https://"),
     ],
 )
 def test_bad_values_are_errors_with_their_place(tmp_path, text, place):

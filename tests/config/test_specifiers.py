@@ -42,13 +42,13 @@ def test_a_plain_unit_has_no_instance():
 
 @pytest.mark.parametrize("text", ["%", "a%", "%q", "%\u00e4", "%1"])
 def test_others_are_refused(text):
-    with pytest.raises(ValueError, match="not a specifier"):
+    with pytest.raises(ValueError, match="not a supported specifier"):
         expand(text, "web.service", HOST)
 
 
 @pytest.mark.parametrize("name", ["a@\\x2.service", "a@\\xzz.service", "a@\\y.service", "a@\\x+1.service"])
 def test_broken_escapes_are_refused(name):
-    with pytest.raises(ValueError, match="broken escape"):
+    with pytest.raises(ValueError, match="invalid escape"):
         expand("%I", name, HOST)
 
 

@@ -83,7 +83,7 @@ def test_a_node_is_its_name():
         ("@:5", "'' is not a valid attribute name"),
         ("@wal=3:5", "'wal=3' is not a valid attribute name"),
         ("@name:5", "the attribute 'name' is built in and is not a number"),
-        ("wal=@:5", "write @wal:SCORE for the number that a node has"),
+        ("wal=@:5", "write @wal:SCORE to score by the attribute's value"),
     ],
 )
 def test_what_is_no_number_of_points(text, reason):

@@ -212,7 +212,7 @@ def test_what_the_agent_did_not_write_is_removed(files, paths):
     assert [text.partition("'")[2].partition("'")[0] for text in told] == [
         str(path) for path in (paths.grants / "web.service", paths.lease, paths.up / "db.service")
     ]
-    assert all(text.endswith("was not written by the agent; removed") for text in told)
+    assert all(text.endswith("was not written by the agent, so it was removed") for text in told)
     assert list(files.grants()) == ["db.service"]
     assert files.up_units() == ("web.service",)
     assert not files.has_lease
@@ -224,7 +224,7 @@ def test_what_somebody_changed_is_written_again(files, paths):
     path = paths.grants / "db.service"
     path.write_text("epoch=18\n")
     (told,) = files.repair()
-    assert told == f"'{path}' was changed by somebody; written again"
+    assert told == f"'{path}' was modified by another process, so it was restored"
     assert files.grants() == {"db.service": grant()}
     path.unlink()
     path.symlink_to(paths.environments / "db.service")

@@ -248,7 +248,7 @@ def test_stops_give_up_before_systemd_does_and_say_so(wait, tmp_path, verb, limi
     status, elapsed = alone(wait, tmp_path, verb)
     assert status == 1
     assert limit / 3 < elapsed < limit
-    assert capsys.readouterr().out.startswith("no agent answers: ")
+    assert capsys.readouterr().out.startswith("no reply from the agent: ")
 
 
 @pytest.mark.parametrize("verb", ["place", "want"])

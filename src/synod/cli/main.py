@@ -29,45 +29,45 @@ INTERRUPTED: Final = 128 + signal.SIGINT
 LATER: Final[Mapping[str, tuple[str, str]]] = {
     "why": (
         "synod.cli.verbs.why:why",
-        "Explain why a unit runs where it does, or what keeps it from running, node by node.",
+        "Explain why a unit runs where it does, or why it is not running, node by node.",
     ),
     "plan": (
         "synod.cli.verbs.plan:plan",
-        "Say what changed unit files would start, stop or move, without changing anything.",
+        "Show which units would start, stop or move if the unit files were installed.",
     ),
     "apply": (
         "synod.cli.verbs.apply:apply",
-        "Install unit files on this node, if nothing has changed since they were planned.",
+        "Install unit files on this node and reload systemd.",
     ),
     "ticket": (
         "synod.cli.verbs.ticket:ticket",
-        "Grant or revoke what units with Ticket= need.",
+        "Grant or revoke a ticket, which units with Ticket= need in order to run.",
     ),
     "set-property": (
         "synod.cli.verbs.property:set_property",
         "Set a property of the whole cluster, such as Strategy=balanced.",
     ),
     "list-tickets": ("synod.cli.verbs.ticket:list_tickets", "List the tickets, and which units need them."),
-    "verify": ("synod.cli.verbs.verify:verify", "Check annotations without asking the agent."),
+    "verify": ("synod.cli.verbs.verify:verify", "Check the annotations in unit files, without the agent."),
     "cat-config": (
         "synod.cli.verbs.settings:cat_config",
         "Print the settings of this node and their origin.",
     ),
-    "log": ("synod.cli.verbs.log:log", "Look at the log in which the cluster's decisions are, or move it."),
+    "log": ("synod.cli.verbs.log:log", "Inspect the cluster's log, or migrate it to or from etcd."),
     "import": (
         "synod.cli.verbs.imports:take_over",
-        "Take over the configuration of another cluster manager.",
+        "Import the configuration of another cluster manager.",
     ),
-    "lab": ("synod.cli.verbs.lab:lab", "Throw-away clusters of real systemd nodes on this machine."),
+    "lab": ("synod.cli.verbs.lab:lab", "Manage test clusters of systemd containers on this machine."),
 }
 """Verb -> (where it is, its line in --help)."""
 
 GROUPS: Final = (
-    ("Looking", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
+    ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
     ("Units", ("start", "stop", "restart", "move", "adopt")),
     ("Nodes", ("drain", "undrain", "set-attribute", "get-attribute", "confirm-off", "remove")),
     ("Cluster", ("init", "token", "join", "leave", "ticket", "pause", "resume", "set-property", "log")),
-    ("Files and trials", ("plan", "apply", "verify", "cat-config", "import", "lab")),
+    ("Files and testing", ("plan", "apply", "verify", "cat-config", "import", "lab")),
 )
 """The order of --help; every verb is in one of them."""
 
@@ -115,7 +115,7 @@ class Verbs(click.Group):
 @data_options
 @click.version_option(__version__, prog_name=PROGRAM, message="%(prog)s %(version)s")
 def synodctl() -> None:
-    """Dependencies between systemd units that reach across machines."""
+    """Manage systemd units and their dependencies across the machines of a cluster."""
 
 
 for _command in (*cluster.COMMANDS, *unit.COMMANDS):
@@ -130,7 +130,7 @@ def main() -> NoReturn:
         _never_fail_to_print(stream)
     status = run(sys.argv[1:])
     if not finish():
-        print_error("the output cannot be written; is the disk full?")
+        print_error("cannot write to standard output; is the disk full?")
         status = status or ExitStatus.FAILURE
     sys.exit(status)
 

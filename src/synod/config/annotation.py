@@ -158,7 +158,7 @@ class _Reader:
                 "unsupported-key",
                 file,
                 assignment.line,
-                f"{key}= means nothing across nodes",
+                f"{key}= is not supported across nodes",
                 hint="write it in [Unit]",
             )
         elif not key.startswith("X-"):
@@ -247,9 +247,9 @@ class _Reader:
 
     def complain_of_value(self, file: str, assignment: Assignment, word: str, problem: str) -> None:
         if any(part[0] in COMMENTS for part in words(word)):
-            problem = "a comment needs a line of its own"
+            problem = "a comment must be on a line of its own"
         elif "," in word and assignment.key not in SCALAR_KEYS:
-            problem = "spaces separate the words of a list, not commas"
+            problem = "separate list items with spaces, not commas"
         text = f"{assignment.key}={word[:_SHOWN_MAX]}: {problem}"
         self.complain("bad-value", file, assignment.line, text)
 
@@ -270,7 +270,7 @@ class _Reader:
         if is_own_unit(self.unit):
             self.complain("own-unit", file, line, "Synod's own units cannot be annotated")
         if split_name(self.unit).suffix in UNSTARTABLE:
-            self.complain("unit-type", file, line, "units of this type cannot be started, nor placed")
+            self.complain("unit-type", file, line, "units of this type cannot be started or placed")
         if len(self.unit) > NAME_LENGTH_MAX:
             message = f"the name has {len(self.unit)} characters, more than {NAME_LENGTH_MAX}"
             self.complain("name-too-long", file, line, message)
@@ -294,7 +294,7 @@ class _Reader:
         found: dict[str, Share] = {}
         for mention in mentions:
             if mention.share is not None and found.setdefault(mention.value, mention.share) != mention.share:
-                text = f"{mention.key}={mention.share}, and {found[mention.value]} in another place"
+                text = f"{mention.key}={mention.share} contradicts {found[mention.value]} in another line"
                 self.complain("contradiction", mention.file, mention.line, text)
         return tuple(found.values())
 
@@ -341,7 +341,7 @@ def _node_problem(name: str) -> str:
     return (
         ""
         if is_node_name(name)
-        else f"'{name[:_SHOWN_MAX]}' is not a node name: the first label of a host name"
+        else f"'{name[:_SHOWN_MAX]}' is not a node name (a host name without its domain)"
     )
 
 
@@ -358,4 +358,4 @@ def _suggest(key: str) -> str:
             return f"write it in [{section}]"
     folded = {known.casefold(): known for known in KEYS}
     close = difflib.get_close_matches(key[:_SHOWN_MAX].casefold(), folded, n=1, cutoff=0.6)
-    return f"did you mean {folded[close[0]]}=?" if close else "see synod-unit(5) for those it has"
+    return f"did you mean {folded[close[0]]}=?" if close else "see synod-unit(5) for the valid keys"

@@ -38,7 +38,7 @@ def subject(path: Path) -> str:
     is_dropin = path.suffix == ".conf" and path.absolute().parent.suffix == ".d"
     name = path.absolute().parent.name.removesuffix(".d") if is_dropin else path.name
     if not path.is_file():
-        raise UsageError(f"'{path}' is no file")
+        raise UsageError(f"'{path}' is not a file")
     if not is_unit_name(name):
         raise UsageError(f"'{path}' is neither a unit file nor a drop-in UNIT.d/NAME.conf")
     return name

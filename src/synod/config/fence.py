@@ -91,7 +91,7 @@ class FenceConfig:
         found = [device for device in self.devices if device.covers(node)]
         if len(found) > 1:
             files = " and ".join(str(device.path) for device in found[:2])
-            raise ConfigError(f"{files} both name '{node}'; a node has one fence device: drop it from one")
+            raise ConfigError(f"{files} both name '{node}'; remove it from one: a node has a single device")
         return found[0] if found else None
 
 
@@ -126,13 +126,13 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[str, ...]]
         ConfigError: with FILE:LINE and the reason.
     """
     if _NAME.fullmatch(path.stem) is None:
-        raise ConfigError(f"{path}: '{path.stem}' cannot name a device; use letters, digits and '-'")
+        raise ConfigError(f"{path}: '{path.stem}' is not a valid device name; use letters, digits and '-'")
     file = parse(data, str(path))
     draft = _Draft(path)
     warnings: list[str] = []
     for problem in file.problems:
         # The message shows the line, which may be a secret.
-        message = "this is no OPTION=VALUE" if problem.section == "Options" else problem.message
+        message = "expected OPTION=VALUE" if problem.section == "Options" else problem.message
         raise ConfigError(f"{path}:{problem.line}: {message}")
     for assignment in file.assignments:
         if assignment.section == "Options":
@@ -182,11 +182,11 @@ class _Draft:
     def option(self, assignment: Assignment) -> None:
         """Take a line of [Options]; of several mentions the last one counts."""
         if _OPTION.fullmatch(assignment.key) is None:
-            raise self._mistake(assignment, "an option's name has letters, digits, '_' and '-' only")
+            raise self._mistake(assignment, "the name may contain only letters, digits, '_' and '-'")
         if assignment.key.lower() in RESERVED:
-            raise self._mistake(assignment, "is set for each request; see Action=, Nodes= and PortMap=")
+            raise self._mistake(assignment, "Synod sets this option; see Action=, Nodes= and PortMap=")
         if not assignment.value.isprintable():
-            raise self._mistake(assignment, "an option's value is one line of printable characters")
+            raise self._mistake(assignment, "the value must be one line of printable characters")
         self._options[assignment.key] = assignment.value
 
     def device(self, file: IniFile) -> FenceDevice:
@@ -230,7 +230,7 @@ def _read(path: Path) -> tuple[FenceDevice, tuple[str, ...]]:
                 raise ConfigError(f"{path}: is not a regular file")
             if status.st_mode & 0o077 or status.st_uid not in (0, os.geteuid()):
                 cure = f"try: chown root {path}; chmod 600 {path}"
-                raise ConfigError(f"{path}: passwords in it are not safe from others; {cure}")
+                raise ConfigError(f"{path}: other users can access the passwords in this file; {cure}")
             data = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from error
@@ -250,7 +250,7 @@ def _agent(value: str) -> str:
 
 def _pattern(word: str) -> str:
     if _PATTERN.fullmatch(word) is None:
-        raise ValueError(f"'{word[:80]}' is neither a node's name nor a pattern for some")
+        raise ValueError(f"'{word[:80]}' is neither a node name nor a pattern of node names")
     return word
 
 

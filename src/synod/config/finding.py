@@ -39,8 +39,8 @@ class Finding:
 
 CODES: Final[dict[str, tuple[Severity, str]]] = {
     "unreadable": (Severity.ERROR, "A unit file or drop-in cannot be read."),
-    "syntax": (Severity.ERROR, "A line that systemd.syntax(7) does not allow, in a file that is annotated."),
-    "section-typo": (Severity.ERROR, "A section name close to X-Synod; systemd ignores it, so does Synod."),
+    "syntax": (Severity.ERROR, "A line of an annotated file violates systemd.syntax(7)."),
+    "section-typo": (Severity.ERROR, "A misspelled [X-Synod] header; the section is ignored."),
     "misplaced-key": (
         Severity.WARNING,
         "A key of [X-Synod] in [Unit], [Service] or [Install], where it is ignored.",
@@ -52,35 +52,35 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "unknown-key": (Severity.WARNING, "A key that [X-Synod] does not have; it is ignored."),
     "unsupported-key": (
         Severity.ERROR,
-        "A dependency that systemd has in [Unit] and that means nothing across nodes.",
+        "A dependency of systemd's [Unit] section that is not supported across nodes.",
     ),
-    "bad-value": (Severity.ERROR, "The value is not what the key takes."),
+    "bad-value": (Severity.ERROR, "The value is not valid for the key."),
     "type-wide": (
         Severity.ERROR,
         "[X-Synod] in a drop-in for all units of a type, such as service.d/: ignored.",
     ),
     "own-unit": (Severity.ERROR, "[X-Synod] on, or a dependency on, one of Synod's own units."),
-    "unit-type": (Severity.ERROR, "[X-Synod] on a unit that nobody can start, such as a .device."),
-    "name-too-long": (Severity.ERROR, "The unit name leaves no room for those of the units that guard it."),
-    "no-fragment": (Severity.WARNING, "Annotated by a drop-in only: no unit file of that name is here."),
+    "unit-type": (Severity.ERROR, "[X-Synod] on a unit that cannot be started, such as a .device."),
+    "name-too-long": (Severity.ERROR, "The unit name is too long for the names of its helper units."),
+    "no-fragment": (Severity.WARNING, "Annotated by a drop-in only: this node has no such unit file."),
     "alias": (Severity.ERROR, "A dependency names an alias; the cluster knows units by their own names."),
-    "self-dependency": (Severity.ERROR, "A unit depends on itself, or is to run with or apart from itself."),
+    "self-dependency": (Severity.ERROR, "A unit names itself in a dependency or placement setting."),
     "contradiction": (
         Severity.ERROR,
-        "Keys that cannot hold together, such as ColocateWith= and SeparateFrom= of the same unit.",
+        "Settings that contradict each other, such as ColocateWith= and SeparateFrom= of the same unit.",
     ),
     "disjoint-nodes": (Severity.ERROR, "ColocateWith= a unit that may run on none of this unit's nodes."),
     "too-few-nodes": (
         Severity.ERROR,
-        "Nodes= without AvoidNodes= leaves fewer nodes than Instances= asks for.",
+        "The placement settings allow fewer nodes than Instances= requires.",
     ),
     "no-effect": (
         Severity.WARNING,
-        "A setting that changes nothing, such as Prefer= of a node that Nodes= leaves out.",
+        "A setting without effect, such as Prefer= for a node that Nodes= excludes.",
     ),
     "cycle": (
         Severity.ERROR,
-        "Units wait for each other in a circle, across nodes or through local ordering.",
+        "Units wait for each other in a cycle, across nodes or through local ordering.",
     ),
     "kill-mode": (
         Severity.ERROR,
@@ -89,21 +89,21 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     "send-sigkill": (Severity.ERROR, "SendSIGKILL=no on an exclusive unit: processes may outlive a stop."),
     "endless-stop": (
         Severity.WARNING,
-        "No limit to how long an exclusive service may take to stop: nobody takes over from one that hangs.",
+        "An exclusive service has no stop timeout: if its stop hangs, no other node takes over.",
     ),
     "no-stop-timeout": (
         Severity.INFO,
-        "An exclusive service without TimeoutStopSec=: where a stop hangs, others wait for 90 seconds.",
+        "An exclusive service without TimeoutStopSec=: if its stop hangs, other nodes wait for 90 seconds.",
     ),
     "endless-restart": (
         Severity.WARNING,
-        "Restart= of an exclusive service that no start limit ends: it never fails, no other node is tried.",
+        "Restart= of an exclusive service never reaches the start limit, so no other node is tried.",
     ),
     "refuse-manual": (
         Severity.ERROR,
         "RefuseManualStart= or RefuseManualStop=: the agent's own jobs are refused.",
     ),
-    "gate-removed": (Severity.ERROR, "A drop-in that takes the generated conditions away again."),
+    "gate-removed": (Severity.ERROR, "A drop-in that removes the generated start conditions."),
     "accept-socket": (
         Severity.ERROR,
         "An annotated template that a socket with Accept=yes starts per connection.",
@@ -114,7 +114,7 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "idle-trigger": (
         Severity.WARNING,
-        "A socket or path that is enabled and not annotated, of an exclusive unit: it waits for that.",
+        "An enabled socket or path without annotation cannot start its exclusive unit.",
     ),
     "pausable-node": (
         Severity.WARNING,
@@ -122,13 +122,13 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "too-many-providers": (
         Severity.WARNING,
-        "A unit that pulls in hundreds: systemd may be busy with it for so long that the node is reset.",
+        "A unit pulls in hundreds of units: systemd may be busy for so long that the node is reset.",
     ),
     "binds-to-without-after": (Severity.WARNING, "BindsTo= without After=: the start does not wait."),
     "requires-without-after": (Severity.INFO, "Requires= without After=: both start at the same time."),
     "local-requires": (
         Severity.WARNING,
-        "A local Requires= or Requisite= on an annotated unit: it holds also where that unit is skipped.",
+        "A local Requires= or Requisite= on an annotated unit is satisfied even where that unit is skipped.",
     ),
     "local-dependency": (
         Severity.WARNING,
@@ -144,10 +144,10 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
     ),
     "oneshot-provider": (
         Severity.WARNING,
-        "Others are bound to a Type=oneshot unit without RemainAfterExit=yes, which is never active for "
-        "long, or require such a unit with Instances=all: the cluster cannot know if it has finished.",
+        "A Type=oneshot unit without RemainAfterExit=yes does not stay active, but a dependent is bound "
+        "to it. Or it has Instances=all and is required: the cluster cannot know if it has finished.",
     ),
-    "no-readiness": (Severity.INFO, "Others are ordered after a service whose Type= signals no readiness."),
+    "no-readiness": (Severity.INFO, "A unit is ordered after a service whose Type= signals no readiness."),
     "stop-when-unneeded": (
         Severity.WARNING,
         "StopWhenUnneeded= in [Unit]: systemd does not see the units of other nodes that need it.",

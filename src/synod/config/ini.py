@@ -108,7 +108,7 @@ def parse(data: bytes, path: str) -> IniFile:
         if not equals:
             complain(line, f"'{text[:80]}' has no '='")
         elif not headers:
-            complain(line, f"'{key.strip(BLANKS)[:80]}=' stands outside of any section")
+            complain(line, f"'{key.strip(BLANKS)[:80]}=' is outside of any section")
         else:
             assignments.append(
                 Assignment(section=section, key=key.strip(BLANKS), value=value.strip(BLANKS), line=line)

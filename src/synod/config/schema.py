@@ -89,7 +89,7 @@ def _conditions(text: str) -> str:
 def _lease(text: str) -> Usec:
     span = parse_span(text)
     if not LEASE_USEC <= span <= LEASE_MAX:
-        raise ValueError(f"a time span from {format_span(LEASE_USEC)} to {format_span(LEASE_MAX)} is needed")
+        raise ValueError(f"write a time span from {format_span(LEASE_USEC)} to {format_span(LEASE_MAX)}")
     return span
 
 

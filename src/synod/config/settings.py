@@ -120,7 +120,7 @@ def _check(settings: Settings, origins: Mapping[str, str]) -> None:
     except ValueError as error:
         place = origins.get("election_timeout_usec") or origins["heartbeat_usec"]
         times = f"{format_span(settings.election_timeout_usec)} and {format_span(settings.heartbeat_usec)}"
-        reason = "ElectionTimeoutSec= is to be at least twice HeartbeatSec=, and 150ms"
+        reason = "ElectionTimeoutSec= must be at least twice HeartbeatSec= and at least 150ms"
         raise ConfigError(f"{place}: [Log] {reason}; they are {times}") from error
 
 

@@ -54,7 +54,7 @@ def unescape(text: str) -> str:
                 or len(digits) != 2
                 or not set(digits) <= set(hexdigits)
             ):
-                raise ValueError(f"'{text}' holds a broken escape")
+                raise ValueError(f"'{text}' contains an invalid escape sequence")
             out.append(int(digits, 16))
             position += 4
         else:
@@ -91,4 +91,4 @@ def _value(letter: str, unit: UnitName, host: Host) -> str:
         return unescape(name.prefix)
     if letter == "I":
         return unescape(instance)
-    raise ValueError(f"'%{letter}' is not a specifier here; known are %n %N %p %P %i %I %j %H %m %%")
+    raise ValueError(f"'%{letter}' is not a supported specifier; use %n %N %p %P %i %I %j %H %m %%")

@@ -33,7 +33,7 @@ def parse_stickiness(text: str) -> int:
     """Read a score that is not negative."""
     score = parse_score(text)
     if score < 0:
-        raise ValueError("a unit cannot be driven away from where it is; write 0 or more")
+        raise ValueError("the score must not be negative; write 0 or more")
     return score
 
 
@@ -108,7 +108,8 @@ def parse_reaction(text: str) -> Reaction:
 def ticket_problem(name: str) -> str:
     """Return what keeps a word from naming a ticket, or an empty string."""
     is_valid = is_ticket_name(name)
-    return "" if is_valid else f"'{name[:_SHOWN_MAX]}' is not a ticket: up to 63 letters, digits and _.:-"
+    problem = f"'{name[:_SHOWN_MAX]}' is not a ticket name (up to 63 letters, digits and _.:-)"
+    return "" if is_valid else problem
 
 
 def split_share(text: str) -> tuple[str, str, str]:
@@ -151,9 +152,9 @@ def parse_preference(text: str) -> Preference:
         return Preference(attribute=term[1:], value=MEASURE, score=parse_score(score))
     one = parse_condition(term if any(sign in term for sign in "=<>") else f"{NAME}={term}")
     if one.value == MEASURE:
-        raise ValueError(f"write @{one.attribute[:_SHOWN_MAX]}:SCORE for the number that a node has")
+        raise ValueError(f"write @{one.attribute[:_SHOWN_MAX]}:SCORE to score by the attribute's value")
     if one.attribute == NAME and not is_node_name(one.value):
-        raise ValueError(f"'{one.value[:_SHOWN_MAX]}' is not a node name: the first label of a host name")
+        raise ValueError(f"'{one.value[:_SHOWN_MAX]}' is not a node name (a host name without its domain)")
     return Preference(
         attribute=one.attribute, operator=one.operator, value=one.value, score=parse_score(score)
     )
@@ -192,7 +193,7 @@ def parse_condition(text: str) -> Condition:
     """Read ``ATTRIBUTE=VALUE``, or the same with ``!=``, ``<``, ``<=``, ``>`` or ``>=``."""
     match = _CONDITION.fullmatch(text)
     if match is None:
-        raise ValueError("write ATTRIBUTE=VALUE; besides = there are != < <= > >=")
+        raise ValueError("write ATTRIBUTE=VALUE, or compare with != < <= > >=")
     attribute, sign, value = match.groups()
     return Condition(attribute=attribute, operator=Operator(sign), value=value)
 

@@ -37,7 +37,7 @@ def parse_timeout(text: str) -> Usec:
     """Read a positive time span of at most a week; it is finite because everything that waits must end."""
     span = parse_span(text)
     if not 0 < span <= TIMEOUT_MAX:
-        raise ValueError(f"a time span above 0 and up to {format_span(TIMEOUT_MAX)} is needed")
+        raise ValueError(f"write a time span above 0 and up to {format_span(TIMEOUT_MAX)}")
     return span
 
 
@@ -62,9 +62,11 @@ def parse_urls(text: str) -> str:
     for url in urls:
         is_place = url.geturl().rstrip("/") == f"{url.scheme}://{url.netloc}" and "@" not in url.netloc
         if not (url.scheme in ("https", "http") and is_place and url.hostname and _port_of(url.netloc)):
-            raise ValueError(f"'{url.geturl()[:_SHOWN_MAX]}' is no URL like https://etcd1.example.com:2379")
+            raise ValueError(
+                f"'{url.geturl()[:_SHOWN_MAX]}' is not a URL like https://etcd1.example.com:2379"
+            )
     if len({url.scheme for url in urls}) > 1:
-        raise ValueError("either all URLs begin with https:// or all with http://")
+        raise ValueError("the URLs must not mix https:// and http://")
     return " ".join(f"{url.scheme}://{url.netloc}" for url in urls)
 
 

@@ -149,7 +149,7 @@ def encode(record: dict[str, str | int]) -> bytes:
     out = bytearray()
     for name, value in record.items():
         if _FIELD.fullmatch(name) is None:
-            raise ValueError(f"'{name}' is not a journal field of a client")
+            raise ValueError(f"'{name}' is not a journal field that a client may set")
         data = str(value).encode(errors="surrogateescape")
         if b"\n" in data:
             out += name.encode() + b"\n" + len(data).to_bytes(8, "little") + data + b"\n"

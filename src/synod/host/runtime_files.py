@@ -188,10 +188,10 @@ class GateFiles:
             known = self._known.get(path)
             if known is None:
                 _unlink(Path(path))
-                told.append(f"'{path}' was not written by the agent; removed")
+                told.append(f"'{path}' was not written by the agent, so it was removed")
             elif mark != known.mark and _text(Path(path)) != known.text:
                 self._write(Path(path), known.text)
-                told.append(f"'{path}' was changed by somebody; written again")
+                told.append(f"'{path}' was modified by another process, so it was restored")
         self._folder_marks.append(marks)
         return tuple(told)
 

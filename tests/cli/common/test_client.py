@@ -57,7 +57,7 @@ def test_bad_news_with_data_is_an_answer_to_a_query_only(agent: ScriptedAgent) -
 
 def test_a_refusal_without_a_reason_names_what_was_refused(agent: ScriptedAgent) -> None:
     agent.answers(final(12))
-    with pytest.raises(AgentError, match="refused 'do' and gave no reason"):
+    with pytest.raises(AgentError, match="refused 'do' without a reason"):
         asked(is_query=False)
 
 
@@ -94,9 +94,9 @@ def test_a_socket_without_permission_is_exit_4(root: Path, monkeypatch: pytest.M
 @pytest.mark.parametrize("script", [b"", b'{"status": "working"}\n', b'{"exit": 0, "text"'])
 def test_an_agent_that_hangs_up_leaves_a_change_unknown(agent: ScriptedAgent, script: bytes) -> None:
     agent.answers(script)
-    with pytest.raises(IndefiniteError, match="hung up without an answer; 'do' may have taken effect"):
+    with pytest.raises(IndefiniteError, match="connection without a reply; 'do' may have taken effect"):
         asked(is_query=False)
-    with pytest.raises(NoAgentError, match="hung up without an answer"):
+    with pytest.raises(NoAgentError, match="closed the connection without a reply"):
         asked(is_query=True)
 
 
@@ -107,9 +107,9 @@ def test_an_agent_that_hangs_up_leaves_a_change_unknown(agent: ScriptedAgent, sc
 ])  # fmt: skip
 def test_garbage_is_no_answer(agent: ScriptedAgent, garbage: bytes) -> None:
     agent.answers(garbage)
-    with pytest.raises(MisunderstoodError, match="not understood"):
+    with pytest.raises(MisunderstoodError, match="cannot parse the agent's reply"):
         asked(is_query=True)
-    with pytest.raises(IndefiniteError, match="not understood; 'do' may have taken effect"):
+    with pytest.raises(IndefiniteError, match="cannot parse the agent's reply; 'do' may have taken effect"):
         asked(is_query=False)
 
 

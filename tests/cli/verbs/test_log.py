@@ -90,7 +90,7 @@ def test_a_log_that_is_about_to_begin_anew_fits(log: Path, synodctl: Synodctl) -
     ran = synodctl("log", "check", str(log))
     assert (ran.status, ran.err) == (0, "")
     assert "up to entry 6, " in ran.out
-    assert "the log is about to begin anew after it\n" in ran.out
+    assert "the log will be rewritten to begin after it\n" in ran.out
 
 
 @pytest.mark.root

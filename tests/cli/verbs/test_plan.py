@@ -77,7 +77,7 @@ def test_a_unit_that_gets_a_place(waiting: ScriptedAgent, synodctl: Synodctl, ro
     assert ran.out.splitlines()[:2] == [
         "UNIT       ACTION FROM TO    DOWN REASON",
         "db.service start  -    node1 -    it should be running, and may run on node1; "
-        "[Service] ExecStart=: in force from its next start at the latest",
+        "[Service] ExecStart=: in effect from the next start at the latest",
     ]
     assert waiting.heard == [{"method": "state", "params": {"units": ["db.service"]}}]
     assert json.loads(synodctl("plan", file, "--json=short").out)["units"] == [{
@@ -119,7 +119,7 @@ def test_a_unit_that_is_left_alone(waiting: ScriptedAgent, synodctl: Synodctl, r
 
 def test_a_file_that_is_none(waiting: ScriptedAgent, synodctl: Synodctl) -> None:
     ran = synodctl("plan", "ghost.service")
-    assert (ran.status, ran.out, ran.err) == (2, "", "synodctl: 'ghost.service' is no file\n")
+    assert (ran.status, ran.out, ran.err) == (2, "", "synodctl: 'ghost.service' is not a file\n")
     assert waiting.heard == []
 
 
@@ -139,13 +139,13 @@ def test_what_was_planned_is_installed_once(agent: ScriptedAgent, synodctl: Syno
     units = root / "etc/systemd/system"
     assert (ran.status, ran.err) == (0, "")
     assert ran.out.splitlines() == [
-        f"{units}/db.service is installed.", f"{units}/db.service.d/cluster.conf is installed."]  # fmt: skip
+        f"Installed {units}/db.service.", f"Installed {units}/db.service.d/cluster.conf."]  # fmt: skip
     assert agent.heard[-1] == {"method": "daemon-reload", "params": {}}
     installed = [path for path in units.rglob("*") if path.is_file()]
     assert sorted(path.read_text() for path in installed) == sorted(Path(file).read_text() for file in files)
     assert {path.stat().st_mode & 0o777 for path in installed} == {0o644}
     asked = len(agent.heard)
-    assert "installed already" in synodctl("apply", "--plan-id", "of-another-day", *files).out
+    assert "already installed" in synodctl("apply", "--plan-id", "of-another-day", *files).out
     assert json.loads(synodctl("apply", *files, "--json=short").out) == {
         "changed": False, "files": [], "differing": {}}  # fmt: skip
     assert agent.heard[asked:] == [{"method": "state", "params": {"units": ["db.service"]}}] * 2
@@ -164,7 +164,7 @@ def test_a_stale_plan_changes_nothing(
         write(root, "db.service", "[X-Synod]\nPriority=1\n")
     ran = synodctl("apply", "--plan-id", plan_id, file)
     assert (ran.status, ran.out) == (9, "")
-    assert "the plan is stale, and nothing was changed" in ran.err
+    assert "since it was made; nothing was installed" in ran.err
     assert not (root / "etc").exists()
 
 

@@ -91,10 +91,10 @@ def test_not_everything_was_tried(
     monkeypatch.setattr(counterfactual, "GUESSES_MAX", 3)
     assert synodctl("why", "db").out.splitlines()[1] == (
         "It would run on node1 if db.service were started and AvoidNodes=node1 of db.service were removed "
-        "(less may do: not everything was tried): synodctl start db.service"
+        "(the search was incomplete, so fewer changes may be enough): synodctl start db.service"
     )
     monkeypatch.setattr(counterfactual, "GUESSES_MAX", 2)
-    said = "Nothing was found that would let it run on node1, though not everything was tried."
+    said = "No change was found that would let it run on node1, but the search was incomplete."
     assert synodctl("why", "db", "--node=node1").out.splitlines()[1] == said
     assert '"proved": false' in synodctl("why", "db", "--json=short").out
 
@@ -126,8 +126,8 @@ def history(root: Path) -> None:
 
 
 @pytest.mark.parametrize(("when", "said"), [
-    ("2000-06-01", "After entry 3 (2000-01-01 00:00:00 UTC): nobody has asked for db.service yet"),
-    ("4", "After entry 4 (2001-01-01 00:00:00 UTC): db.service has no place"),
+    ("2000-06-01", "After entry 3 (2000-01-01 00:00:00 UTC): no start of db.service has been requested yet"),
+    ("4", "After entry 4 (2001-01-01 00:00:00 UTC): db.service is not placed on any node"),
     ("2001-06-01 12:00", "After entry 5 (2001-01-01 00:00:00 UTC): db.service is placed on node1 "
      "(since 2001-01-01 00:00:00 UTC)"),
 ])  # fmt: skip
@@ -162,7 +162,7 @@ def test_what_would_have_let_it_run(synodctl: Synodctl) -> None:
 @pytest.mark.parametrize(("when", "status", "said"), [
     ("1999-01-01", 5, "is not available: the local log only goes back to 2000-01-01 00:00:00 UTC"),
     ("1", 5, "after entry 1, no node of the cluster has an annotated unit 'db.service'"),
-    ("yesterday", 2, "'yesterday' is no time"),
+    ("yesterday", 2, "'yesterday' is not a time"),
     ("-soon", 2, "'soon' is not a time span"),
 ])  # fmt: skip
 @pytest.mark.usefixtures("history")
@@ -175,7 +175,7 @@ def test_times_of_which_nothing_is_known(synodctl: Synodctl, when: str, status: 
 @pytest.mark.usefixtures("root")
 def test_where_there_is_no_log(synodctl: Synodctl) -> None:
     assert synodctl("why", "db", "--at=1").err == (
-        "synodctl: this node keeps no log; ask on a member of the cluster\n"
+        "synodctl: this node has no log; run this command on a member of the cluster\n"
     )
 
 
@@ -193,4 +193,4 @@ def test_a_state_of_another_shape_is_not_understood(
     agent.answers(final(data=ANSWER | {"state": state}))
     ran = synodctl("why", "db")
     assert (ran.status, ran.out) == (1, "")
-    assert "not understood; is it of another version?" in ran.err
+    assert "cannot parse the agent's reply; the agent may run a different version" in ran.err

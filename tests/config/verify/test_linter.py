@@ -230,29 +230,29 @@ def test_not_found(code, tmp_path):
 @pytest.mark.parametrize(
     ("keys", "code", "message"),
     [
-        ("Nodes=x y\nAvoidNodes=y x", "contradiction", "Nodes= and AvoidNodes= leave no node"),
-        ("Where=rack=r1\nWhere=rack=r2", "contradiction", "Where=rack=r2 and rack=r1 cannot both hold"),
+        ("Nodes=x y\nAvoidNodes=y x", "contradiction", "Nodes= and AvoidNodes= allow no node"),
+        ("Where=rack=r1\nWhere=rack=r2", "contradiction", "Where=rack=r2 and rack=r1 cannot both be true"),
         (
             "Instances=2\nNodes=x y\nAvoidNodes=x",
             "too-few-nodes",
             "Instances=2, and Nodes= and AvoidNodes= leave 1",
         ),
-        ("AvoidNodes=x\nPrefer=x:1", "no-effect", "Prefer=x:1, and AvoidNodes= names it"),
-        ("LossPolicy=stop", "no-effect", "LossPolicy= means nothing without Ticket="),
+        ("AvoidNodes=x\nPrefer=x:1", "no-effect", "Prefer=x:1 has no effect: AvoidNodes= lists that node"),
+        ("LossPolicy=stop", "no-effect", "LossPolicy= has no effect without Ticket="),
         (
             "Influence=no",
             "no-effect",
-            "Influence= means nothing without ColocateWith=, PreferWith= or PreferApart=",
+            "Influence= has no effect without ColocateWith=, PreferWith= or PreferApart=",
         ),
-        ("OnUnitFailure=stop\nManage=no", "no-effect", "OnUnitFailure= means nothing with Manage=no"),
-        ("OnStopFailure=fence\nManage=no", "no-effect", "OnStopFailure= means nothing with Manage=no"),
-        ("OnNodeShutdown=wait\nInstances=2", "no-effect", "OnNodeShutdown= means nothing with Instances=2"),
+        ("OnUnitFailure=stop\nManage=no", "no-effect", "OnUnitFailure= has no effect with Manage=no"),
+        ("OnStopFailure=fence\nManage=no", "no-effect", "OnStopFailure= has no effect with Manage=no"),
+        ("OnNodeShutdown=wait\nInstances=2", "no-effect", "OnNodeShutdown= has no effect with Instances=2"),
         (
             "OnUnitFailure=ignore\nFailureLimit=2",
             "no-effect",
-            "FailureLimit= means nothing with OnUnitFailure=ignore",
+            "FailureLimit= has no effect with OnUnitFailure=ignore",
         ),
-        ("Instances=all\nPriority=1", "no-effect", "Priority= means nothing with Instances=all"),
+        ("Instances=all\nPriority=1", "no-effect", "Priority= has no effect with Instances=all"),
     ],
 )
 def test_placement_that_cannot_be(tmp_path, keys, code, message):
@@ -270,12 +270,16 @@ def test_the_end_of_an_instance_may_start_a_unit(tmp_path, key):
     ("keys", "other", "message"),
     [
         ("PreferWith=b.service:5", "Nodes=y",
-         "PreferWith=b.service, which may run on none of the same nodes"),
-        ("PreferApart=b.service:5", "Instances=all", "PreferApart=b.service, which runs on every node"),
+         "PreferWith=b.service has no effect: no node allows both units"),
+        (
+            "PreferApart=b.service:5",
+            "Instances=all",
+            "PreferApart=b.service has no effect: that unit has Instances=all",
+        ),
         ("ColocateWith=b.service\nPreferWith=b.service:5", "",
-         "PreferWith=b.service, and ColocateWith=b.service leaves no choice"),
+         "PreferWith=b.service has no effect: ColocateWith=b.service takes precedence"),
         ("SeparateFrom=b.service\nPreferWith=b.service:5", "",
-         "PreferWith=b.service, and SeparateFrom=b.service leaves no choice"),
+         "PreferWith=b.service has no effect: SeparateFrom=b.service takes precedence"),
         ("PreferWith=b.service:5\nPreferApart=c.service:5", "Nodes=x", ""),
     ],
 )  # fmt: skip

@@ -90,7 +90,7 @@ async def test_a_device_that_cannot_tell_is_no_proof(agents, device):
 async def test_without_verification_the_result_of_the_agent_counts(agents, device):
     agents.make("[ $action = off ]")
     result = await command(agents, device, "Verify=no").fence(NODE1)
-    assert result == Confirmed(node=NODE1, reason=f"{WHO} says that 'node1' is off (Verify=no)")
+    assert result == Confirmed(node=NODE1, reason=f"{WHO} switched 'node1' off (Verify=no)")
 
 
 @pytest.mark.parametrize("action", ["off", "status"])
@@ -98,7 +98,7 @@ async def test_what_hangs_is_unknown_and_never_a_proof(agents, device, action):
     agents.make(f"[ $action = {action} ] && {{ trap '' TERM; sleep 987; }}; exit 0")
     start = time.monotonic()
     result = await command(agents, device, "TimeoutSec=500ms").fence(NODE1)
-    how = "did not end within 500ms and was killed; see whether the device answers"
+    how = "did not end within 500ms and was killed; check that the device is reachable"
     assert result == Unknown(node=NODE1, reason=f"{WHO}: '{action}' of 'node1' {how}")
     assert time.monotonic() - start < 5
 
@@ -125,10 +125,10 @@ async def test_reasons_are_short_and_printable(agents, device):
 
 async def test_a_missing_agent_is_named(agents, device):
     result = await command(agents, device).fence(NODE1)
-    reason = f"{WHO}: there is no program 'fence_test'; try: apt install fence-agents"
+    reason = f"{WHO}: cannot find the program 'fence_test'; try: apt install fence-agents"
     assert result == Failed(node=NODE1, reason=reason)
     result = await command(agents, device, agent="/nowhere/fence").fence(NODE1)
-    assert result.reason.endswith("there is no program '/nowhere/fence'; is it executable?")
+    assert result.reason.endswith("cannot find the program '/nowhere/fence'; is it executable?")
 
 
 async def test_a_script_without_interpreter_is_named(agents, device):
@@ -191,7 +191,10 @@ async def test_a_cancelled_request_leaves_the_device_free(agents, device):
     ("body", "reason"),
     [
         ("exit 0", ""),
-        ("exit 2", "reports 'node1' as off although it runs; set PortMap= in /etc/synod/fence.d/rack.fence"),
+        (
+            "exit 2",
+            "reports 'node1' as off although it is running; set PortMap= in /etc/synod/fence.d/rack.fence",
+        ),
         ("echo wrong password >&2; exit 1", "'status' of 'node1' exited with 1: wrong password"),
     ],
 )

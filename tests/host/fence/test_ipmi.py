@@ -90,7 +90,7 @@ async def test_a_management_controller_switches_a_node_off_and_on(
     result = await rack.fence(NODE1)
     assert isinstance(result, Confirmed), result.reason
     assert not controller.machine.exists()
-    assert "reports 'node1' as off although it runs" in await rack.problem(NODE1)
+    assert "reports 'node1' as off although it is running" in await rack.problem(NODE1)
     assert await rack.restore(NODE1) == ""
     assert controller.machine.exists()
 
@@ -109,4 +109,4 @@ async def test_what_only_cuts_a_node_off_is_no_fence_device(
     device: Callable[..., FenceDevice], agent: str
 ) -> None:
     found = await FenceCommand(device(agent=agent)).problem(NODE1)
-    assert "cuts 'node1' off and leaves it running" in found
+    assert "isolates 'node1' but leaves it running" in found

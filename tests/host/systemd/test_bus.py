@@ -176,7 +176,7 @@ async def test_a_second_connection_leaves_nothing_behind(bus, systemd):
 
 async def test_a_second_connection_that_cannot_be_made_is_a_definite_error(bus, systemd, tmp_path):
     (tmp_path / "bus").unlink()
-    with pytest.raises(NotConnectedError, match="no second connection"):
+    with pytest.raises(NotConnectedError, match="cannot open a second bus connection"):
         async with bus.passing():
             pass
     assert await ask(bus, "Echo", "the first goes on") == "the first goes on"

@@ -130,7 +130,7 @@ def test_what_is_on_the_network_is_refused_until_it_is_free(cable, instance):
     host = instance.partition("-")[0]
     cable.ok("left", "start", instance)
     complaint = cable.refused("right", instance)
-    taken = f"{host} is in use on the network already: {MACS['left']} answers for it on eth0;"
+    taken = f"{host} is already in use on the network: {MACS['left']} answers for it on eth0;"
     assert complaint.startswith(taken)
     assert host not in cable.ip("right", "addr")
     # The old holder is dead: nobody answers.
@@ -181,7 +181,7 @@ def test_a_refusal_is_put_to_systemd_as_well(cable, tmp_path):
 
 
 def test_the_nodes_own_address_is_never_touched(cable):
-    assert "192.0.2.1 is an address of this node's own, on eth0;" in cable.refused("left", "192.0.2.1-24")
+    assert "192.0.2.1 is already on eth0, and Synod did not add it;" in cable.refused("left", "192.0.2.1-24")
     cable.ok("left", "stop", "192.0.2.1-24")
     cable.ok("left", "stop", "2001:db8::1-64")
     addresses = cable.ip("left", "addr")
@@ -192,7 +192,7 @@ def test_the_nodes_own_address_is_never_touched(cable):
 def test_one_address_with_two_prefixes_is_refused(cable):
     cable.ok("left", "start", V4)
     complaint = cable.refused("left", "192.0.2.10-32")
-    assert "192.0.2.10 is on eth0 already, by synod-address@192.0.2.10-24.service;" in complaint
+    assert "192.0.2.10 was already added to eth0 by synod-address@192.0.2.10-24.service;" in complaint
     cable.ok("left", "stop", "192.0.2.10-32")
     assert "192.0.2.10/24" in cable.ip("left", "addr")
 
@@ -231,7 +231,7 @@ def test_an_interface_that_is_down_or_missing_is_named(cable):
 def test_an_address_stays_where_it_is_until_it_is_stopped(cable):
     cable.ok("left", "start", V4)
     cable.ip("left", "link", "set", "spare0", "up")
-    assert "is on eth0 already, not on spare0" in cable.refused("left", V4, SYNOD_INTERFACE="spare0")
+    assert "is already on eth0, not on spare0" in cable.refused("left", V4, SYNOD_INTERFACE="spare0")
 
 
 def test_a_loopback_address_asks_nobody(cable):

@@ -135,7 +135,7 @@ def test_an_address_on_the_network_is_refused_and_the_status_says_so(lab, instan
     host = instance.partition("-")[0]
     assert lab.exec("node2", ("systemctl", "start", unit(instance)), check=False).returncode == 1
     status = lab.exec("node2", ("systemctl", "status", unit(instance)), check=False)
-    taken = f"{host} is in use on the network already: {MACS['node1']} answers for it on eth0;"
+    taken = f"{host} is already in use on the network: {MACS['node1']} answers for it on eth0;"
     assert taken in status.stdout
     assert property_of(lab, "node2", instance, "ActiveState") == "failed"
     assert host not in addresses(lab, "node2")
@@ -175,7 +175,7 @@ def test_a_start_that_is_cut_short_leaves_nothing(lab):
 
 def test_bad_instances_fail_with_one_line(lab):
     for instance, reason in (
-        ("10.77.0.1-24", "10.77.0.1 is an address of this node's own, on eth0;"),
+        ("10.77.0.1-24", "10.77.0.1 is already on eth0, and Synod did not add it;"),
         ("10.77.0.100", "'10.77.0.100' is not ADDRESS-PREFIXLEN"),
         ("192.0.2.1-24", "no interface of this node is in a network with 192.0.2.1;"),
     ):

@@ -55,7 +55,7 @@ def test_a_forged_grant_is_removed_and_its_copy_stopped(seat: Cluster) -> None:
     seat.wait(lambda: is_removed(seat), "the forged grant is gone")
     assert seat.invocation("node1", "seat.service") == before
     assert seat.show("seat.service")["desired"] == "started"
-    told = "'/run/synod/grant/seat.service' was not written by the agent; removed"
+    told = "'/run/synod/grant/seat.service' was not written by the agent, so it was removed"
     seat.wait(lambda: told in alarms(seat), "the alarm is in the log")
     assert "was not written by the agent" in seat.journal("node2", "-u", "synod.service")
 

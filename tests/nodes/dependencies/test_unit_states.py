@@ -27,7 +27,7 @@ def test_the_ends_of_an_instance_start_what_they_name(cluster: Cluster) -> None:
         assert cluster.show("good.service")["desired"] == "stopped"
         cluster.ok("node2", "systemctl", "restart", "each.service")
         cluster.wait(lambda: cluster.active("good.service") == ["node1"], "OnSuccess= is started")
-        assert "OnSuccess= means nothing" not in cluster.journal("node2", "-u", "synod.service")
+        assert "OnSuccess= is not supported" not in cluster.journal("node2", "-u", "synod.service")
 
 
 @pytest.mark.parametrize("instances", ["1", "all"])

@@ -143,7 +143,7 @@ def test_a_device_without_its_program_is_none(pair: Cluster) -> None:
         pair.settle()
         victim = holder(pair)
         pair.wait(lambda: victim in watchdogs(pair), "the holder arms its watchdog", timeout=30)
-        assert "there is no program 'fence_nowhere'" in pair.journal(victim, "-u", "synod.service")
+        assert "cannot find the program 'fence_nowhere'" in pair.journal(victim, "-u", "synod.service")
         since = time.time()
         pair.lab.kill(victim)
         assert took_over(pair, victim, since) <= BOUND_SEC

@@ -111,7 +111,7 @@ def test_a_planned_annotation_is_installed_once_and_restarts_nothing(running: Cl
         words = ("synodctl", "apply", "--plan-id", plan_id, file)
         assert "synodctl adopt web.service --from node2" in running.ok("node2", *words)
         running.wait(lambda: running.show("web.service")["differing"] == ["node2"], "node2 differs")
-        assert "installed already" in running.ok("node2", *words)
+        assert "already installed" in running.ok("node2", *words)
         assert running.invocation("node2", "web.service") == before
     finally:
         running.ok("node2", "rm", "-f", "/etc/systemd/system/web.service.d/sticky.conf")

@@ -23,7 +23,7 @@ def test_a_session_at_the_command_line() -> None:
     try:
         made = synodctl_lab("up", "--nodes", "2")
         assert made.stdout == "node1\t10.77.0.1\trunning\nnode2\t10.77.0.2\trunning\n"
-        assert "the nodes run without it; see --deb" in made.stderr
+        assert "the nodes run without Synod; see --deb" in made.stderr
         inside = synodctl_lab("exec", "node2", "--", "sh", "-c", "cat; hostname; exit 7", stdin="typed\n")
         assert (inside.stdout, inside.returncode) == ("typed\nnode2\n", 7)
         assert synodctl_lab("cut", "node1", "outside", "--one-way").returncode == 0

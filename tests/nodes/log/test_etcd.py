@@ -148,7 +148,7 @@ def test_a_node_that_dies_while_the_log_moves_follows_when_it_is_back(trio: Clus
         else:  # while the first of the others follows
             facts = disk(trio, "node3") / "membership.json"
             kill_as_soon_as(trio, victim, lambda facts=facts: '"log": "etcd"' in facts.read_text())
-        assert trio.finish(moving, timeout=90) == (0, "The log has moved.\n")
+        assert trio.finish(moving, timeout=90) == (0, "The log was migrated.\n")
         trio.lab.boot(victim)
         wait_moved(trio, log)
         assert trio.ok(victim, "synodctl", "get-attribute", "node3", "rack") == "8"

@@ -30,6 +30,7 @@ CHANGE_USEC: Final = Usec(60 * USEC_PER_SEC)
 UNITS_USEC: Final = Usec(7 * 86400 * USEC_PER_SEC)
 """Whoever waits for units waits for DependencyTimeoutSec=, which the agent enforces; a week is its limit."""
 
+BAD_REPLY: Final = "cannot parse the agent's reply; the agent may run a different version"
 _CHUNK_BYTES: Final = 1 << 16
 _EXIT_MAX: Final = 255
 
@@ -170,7 +171,7 @@ def _answer(question: Question, message: Mapping[str, object]) -> Answer:
     status, text, data = message["exit"], _text(message.get("text")), message.get("data")
     assert isinstance(status, int)
     if status != ExitStatus.SUCCESS and (data is None or not question.is_query):
-        raise AgentError(text or f"the agent refused '{question.method}' and gave no reason", status)
+        raise AgentError(text or f"the agent refused '{question.method}' without a reason", status)
     return Answer(status=status, text=text, data=data)
 
 
@@ -180,15 +181,18 @@ def _text(value: object) -> str:
 
 def _broken_off(question: Question) -> SynodError:
     if question.is_query:
-        return NoAgentError("the agent hung up without an answer; see: systemctl status synod.service")
+        return NoAgentError(
+            "the agent closed the connection without a reply; see: systemctl status synod.service"
+        )
     return IndefiniteError(
-        f"the agent hung up without an answer; '{question.method}' may have taken effect, or may still; "
-        "see: synodctl status"
+        f"the agent closed the connection without a reply; '{question.method}' may have taken effect "
+        "or may still take effect; see: synodctl status"
     )
 
 
 def _misunderstood(question: Question) -> SynodError:
-    text = "the agent's answer is not understood"
     if question.is_query:
-        return MisunderstoodError(f"{text}; is it of another version? try: systemctl restart synod.service")
-    return IndefiniteError(f"{text}; '{question.method}' may have taken effect; see: synodctl status")
+        return MisunderstoodError(f"{BAD_REPLY}; try: systemctl restart synod.service")
+    return IndefiniteError(
+        f"cannot parse the agent's reply; '{question.method}' may have taken effect; see: synodctl status"
+    )

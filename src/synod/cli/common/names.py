@@ -54,7 +54,7 @@ class Node(click.ParamType):
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Return the name as it is."""
         if not is_node_name(value):
-            self.fail(f"'{value[:80]}' is not a node name: the first label of a host name", param, ctx)
+            self.fail(f"'{value[:80]}' is not a node name (a host name without its domain)", param, ctx)
         return value
 
     def shell_complete(
@@ -72,7 +72,7 @@ class Ticket(click.ParamType):
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """Return the name as it is."""
         if not is_ticket_name(value):
-            self.fail(f"'{value[:80]}' is not a ticket: up to 63 letters, digits and _.:-", param, ctx)
+            self.fail(f"'{value[:80]}' is not a ticket name (up to 63 letters, digits and _.:-)", param, ctx)
         return value
 
     def shell_complete(

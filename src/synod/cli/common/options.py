@@ -95,7 +95,7 @@ json_option = click.option(
     help="Print data as JSON, on one line or indented.")
 no_legend_option = click.option(
     "--no-legend", is_flag=True, expose_value=False, callback=_stores(_hide_legend),
-    help="Leave out column headers and totals.")
+    help="Do not print column headers and totals.")
 no_pager_option = click.option(
     "--no-pager", is_flag=True, expose_value=False, callback=_stores(_ignore),
     help="Accepted for compatibility: output is never paged.")
@@ -104,7 +104,7 @@ quiet_option = click.option(
     help="Print errors and data only.")
 verbose_option = click.option(
     "-v", "--verbose", is_flag=True, expose_value=False, callback=_stores(_set_verbose),
-    help="Say what is being waited for, also when no terminal is there to read it.")
+    help="Print progress messages even if standard error is not a terminal.")
 timeout_option = click.option(
     "--timeout", type=Span(), metavar="SPAN", default=None, expose_value=False,
     callback=_stores(_set_timeout), help="Stop waiting for the agent after this time, such as 30s.")

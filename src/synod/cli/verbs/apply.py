@@ -22,19 +22,19 @@ _DIRECTORY_MODE = 0o755
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
-@click.option("--plan-id", metavar="ID", default=None, help="Refuse when this plan is not valid any more.")
+@click.option("--plan-id", metavar="ID", default=None, help="Refuse if the plan with this ID is stale.")
 @talk_options
 @json_option
 @pass_session
 def apply(session: Session, files: tuple[Path, ...], plan_id: str | None) -> None:
-    """Install unit files on this node, if nothing has changed since they were planned."""
+    """Install unit files on this node and reload systemd."""
     found = propose(session, files)
     directory = Paths.from_environment().local_units
     new = {directory / path: data for path, data in found.files.items() if _read(directory / path) != data}
     if new and plan_id not in (None, found.plan_id):
         raise StalePlanError(
-            "the plan is stale, and nothing was changed: the cluster or the files are not what they were; "
-            "look again with: synodctl plan"
+            "the plan is stale: the cluster or the files have changed since it was made; "
+            "nothing was installed; make a new plan with: synodctl plan"
         )
     links = [path for path in new if path.is_symlink()]
     if links:
@@ -47,13 +47,13 @@ def apply(session: Session, files: tuple[Path, ...], plan_id: str | None) -> Non
         session.output.data({"changed": bool(new), "files": names, "differing": differing})
         return
     for path in new:
-        session.output.line(f"{path} is installed.")
+        session.output.line(f"Installed {path}.")
     if not new:
-        session.output.line("Nothing has changed: the files are installed already.")
+        session.output.line("Nothing to do: the files are already installed.")
     for unit, nodes in differing.items():
         session.output.line(
-            f"{', '.join(nodes)}: another annotation of {unit}; install the files there as well, or let "
-            f"this one count with: synodctl adopt {unit} --from {found.here}"
+            f"{unit} has a different annotation on {', '.join(nodes)}; install the files there as well, "
+            f"or adopt this node's annotation with: synodctl adopt {unit} --from {found.here}"
         )
 
 

@@ -23,7 +23,7 @@ NODE_COLUMNS = ("NODE", "ADDRESS", "ROLE", "STATE", "LEADER")
 
 _address_option = click.option(
     "--address", type=Address(), metavar="ADDR", default=None,
-    help="Where other nodes reach this one; by default the address that leads to them.")
+    help="Address at which other nodes reach this node. Detected by default.")
 
 
 @click.command()
@@ -33,7 +33,7 @@ _address_option = click.option(
 @talk_options
 @pass_session
 def init(session: Session, cluster: str, address: tuple[str, int | None] | None) -> None:
-    """Found a cluster with this node as its first; print the command that adds another."""
+    """Create a cluster on this node, and print the command that adds another node."""
     host, port = address or (None, None)
     data = an_object(session.change("init", {"cluster": cluster, "address": host, "port": port}).data)
     if session.output.is_json:
@@ -41,10 +41,10 @@ def init(session: Session, cluster: str, address: tuple[str, int | None] | None)
         return
     is_old = data.get("already") is True
     session.output.note(f"This node is already a member of the cluster '{cluster}'." if is_old
-                        else f"The cluster '{cluster}' has its first node.")
+                        else f"Created the cluster '{cluster}' with this node as its first member.")
     if data.get("note"):
         session.output.note(str(data["note"]))
-    session.output.note("To add another node, run this there; the token is valid once:")
+    session.output.note("To add another node, run this command on it (the token can be used once):")
     session.output.line(str(data.get("join", "")))
 
 
@@ -53,7 +53,7 @@ def init(session: Session, cluster: str, address: tuple[str, int | None] | None)
 @talk_options
 @pass_session
 def token(session: Session) -> None:
-    """Print a new token with which one node can join."""
+    """Print a new single-use token with which a node can join."""
     data = an_object(session.change("token", {}).data)
     if session.output.is_json:
         session.output.data(data)
@@ -63,7 +63,7 @@ def token(session: Session) -> None:
 
 @click.command()
 @click.argument("member", type=Address(), metavar="ADDR")
-@click.option("--token", "join_token", required=True, metavar="TOKEN", help="What 'synodctl token' printed.")
+@click.option("--token", "join_token", required=True, metavar="TOKEN", help="Token from 'synodctl token'.")
 @click.option("--role", type=click.Choice(ROLES), default="automatic", show_default=True,
               help="Whether this node votes; a witness votes and runs no units.")
 @_address_option
@@ -88,11 +88,11 @@ def join(session: Session, member: tuple[str, int | None], join_token: str, role
 
 
 @click.command()
-@click.option("--force", is_flag=True, help="Leave without a majority; the cluster is not notified.")
+@click.option("--force", is_flag=True, help="Leave even without a quorum; the cluster is not notified.")
 @talk_options
 @pass_session
 def leave(session: Session, force: bool) -> None:
-    """Stop what runs only here and take this node out of its cluster."""
+    """Stop this node's exclusive units and leave the cluster."""
     session.change("leave", {"force": True} if force else {}, waits_for_units=True)
 
 
@@ -101,7 +101,7 @@ def leave(session: Session, force: bool) -> None:
 @talk_options
 @pass_session
 def remove(session: Session, node: str) -> None:
-    """Forget a node that has left; its certificate is accepted no more."""
+    """Remove a node that has left or was fenced; its certificate is no longer accepted."""
     session.change("remove", {"node": node})
 
 
@@ -114,8 +114,8 @@ def confirm_off(session: Session, node: str, yes: bool) -> None:
     """Confirm that a lost node is powered off, so that its units can start elsewhere."""
     if not yes:
         raise RefusedError(
-            f"if '{node}' still runs, its units will run twice; make sure that it has no power, then repeat "
-            "this with --yes"
+            f"if '{node}' is still running, its units will run twice; make sure that it is powered off, "
+            "then repeat this command with --yes"
         )
     session.change("confirm-off", {"node": node})
 
@@ -125,7 +125,7 @@ def confirm_off(session: Session, node: str, yes: bool) -> None:
 @talk_options
 @pass_session
 def drain(session: Session, node: str) -> None:
-    """Move the units off a node and keep new ones away from it."""
+    """Move the exclusive units off a node, and place no more there."""
     session.change("drain", {"node": node})
 
 
@@ -142,7 +142,7 @@ def undrain(session: Session, node: str) -> None:
 @talk_options
 @pass_session
 def pause(session: Session) -> None:
-    """Leave all units to administrators: nothing is started, stopped, moved or recovered."""
+    """Suspend automatic starts, stops, moves and recovery in the whole cluster."""
     session.change("pause", {})
 
 
@@ -150,7 +150,7 @@ def pause(session: Session) -> None:
 @talk_options
 @pass_session
 def resume(session: Session) -> None:
-    """Take care of the units again, and recover what went down meanwhile."""
+    """End a pause, and recover the units that went down during it."""
     session.change("resume", {})
 
 
@@ -161,7 +161,7 @@ def resume(session: Session) -> None:
 @talk_options
 @pass_session
 def set_attribute(session: Session, node: str, name: str, value: str) -> None:
-    """Say what a node is or has, for placement; an empty VALUE takes the attribute away."""
+    """Set an attribute of a node, for use in placement; an empty VALUE removes it."""
     session.change("set-attribute", {"node": node, "name": name, "value": value})
 
 
@@ -220,7 +220,7 @@ def status(session: Session) -> None:
             "or: synodctl join ADDR --token TOKEN"
         )))
     if data.get("quorate") is not True:
-        raise NotQuorateError("no majority of voters answers: nothing can be changed until one does")
+        raise NotQuorateError("no quorum: nothing can be changed until a majority of voters is reachable")
     if answer.status:
         raise AgentError(answer.text or "the agent reports a problem", answer.status)
 
@@ -236,7 +236,7 @@ def _print_local_status(output: Output, rows: Rows) -> None:
 
 
 def _print_status(output: Output, data: Mapping[str, object]) -> None:
-    pause = "paused: it neither starts, stops, moves nor recovers anything; to end that: synodctl resume"
+    pause = "paused: no automatic starts, stops, moves or recovery; end the pause with: synodctl resume"
     output.fields((
         ("Cluster", f"{data.get('cluster')} ({data.get('cluster_id')})"),
         *([("State", pause)] if data.get("paused") is True else []),
@@ -245,7 +245,7 @@ def _print_status(output: Output, data: Mapping[str, object]) -> None:
         ("Quorate", data.get("quorate")),
         ("Voters", data.get("voters")),
         *an_object(data.get("properties", {})).items(),
-        ("Log", f"{data.get('log')}, term {data.get('term')}, applied to {data.get('applied_index')}"),
+        ("Log", f"{data.get('log')}, term {data.get('term')}, applied up to {data.get('applied_index')}"),
         ("Version", data.get("version")),
     ))
     output.line("")

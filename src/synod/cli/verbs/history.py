@@ -35,7 +35,7 @@ def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
     paths = Paths.from_environment()
     log = next((path / FILE for path in (paths.log, paths.record) if (path / FILE).exists()), None)
     if log is None:
-        raise NoSuchObjectError("this node keeps no log; ask on a member of the cluster")
+        raise NoSuchObjectError("this node has no log; run this command on a member of the cluster")
     past = look_back(log, parse_when(when), _agreed(session))
     row = past.state.rows.get(unit)
     if row is None:
@@ -71,7 +71,9 @@ def parse_when(text: str) -> Index | float:
             raise UsageError(str(error)) from None
     moment = read_moment(text)
     if moment is None:
-        raise UsageError(f"'{text}' is no time; write for example '2026-12-18 15:04', -15min, or an entry")
+        raise UsageError(
+            f"'{text}' is not a time; write for example '2026-12-18 15:04', -15min, or a log entry's number"
+        )
     return moment.timestamp()
 
 
@@ -91,5 +93,5 @@ def _text(state: ClusterState, unit: UnitName, homes: list[str]) -> str:
     if row.spec is not None and not row.spec.is_exclusive:
         return f"{unit} may run on every node that has it"
     if row.desired is None and row.spec is not None:
-        return f"nobody has asked for {unit} yet"
-    return stands_in_the_way(state, unit) or f"{unit} has no place"
+        return f"no start of {unit} has been requested yet"
+    return stands_in_the_way(state, unit) or f"{unit} is not placed on any node"

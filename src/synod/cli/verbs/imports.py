@@ -18,13 +18,13 @@ if TYPE_CHECKING:  # each way needs a half of the program only
 
 @click.group("import")
 def take_over() -> None:
-    """Take over the configuration of another cluster manager."""
+    """Import the configuration of another cluster manager."""
 
 
 @take_over.command()
 @click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
-@click.option("--plan", "plans", is_flag=True, help="Print what Pacemaker would do, and translate nothing.")
-@click.option("--now", metavar="TIME", default="", help="Read the file as of this time.")
+@click.option("--plan", "plans", is_flag=True, help="Only print what Pacemaker would do; do not translate.")
+@click.option("--now", metavar="TIME", default="", help="Use this as the current time.")
 @click.option("--to", "target", metavar="DIR", type=click.Path(path_type=Path), default=None,
               help="Write the drop-ins below this directory.")  # fmt: skip
 @quiet_option
@@ -32,7 +32,7 @@ def take_over() -> None:
 @no_pager_option
 @pass_session
 def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None) -> None:
-    """Turn a CIB of Pacemaker into annotated drop-ins, and say what has no counterpart."""
+    """Translate a Pacemaker CIB into annotated drop-ins, and list the unsupported settings."""
     loaded = load_file(file, now)
     if plans:
         from synod.importers.cib.answer import answer
@@ -78,7 +78,7 @@ def _write(session: Session, file: Path, translation: "Translation", target: Pat
 @no_pager_option
 @pass_session
 def fleet(session: Session, directory: Path, target: Path | None) -> None:
-    """Turn units with [X-Fleet] sections into annotated ones, and say what is not the same."""
+    """Translate units with [X-Fleet] sections into annotated units, and list the differences."""
     from synod.importers.fleet.annotate import translate
     from synod.importers.fleet.directory import read_directory
 

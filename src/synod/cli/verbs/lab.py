@@ -14,39 +14,39 @@ from synod.lab.cluster import Lab
 
 _PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": False}
 
-_name = click.option("--name", default="synod", envvar="SYNOD_LAB", show_default=True, help="Which lab.")
+_name = click.option("--name", default="synod", envvar="SYNOD_LAB", show_default=True, help="Lab name.")
 
 
 @click.group()
 def lab() -> None:
-    """Throw-away clusters of real systemd nodes on this machine.
+    """Manage test clusters of systemd containers on this machine.
 
     The nodes node1 to nodeN are containers with a network of their own; `outside` is a client on it.
-    Nothing on this machine is changed for good: `down` removes it all, also after a crash.
+    `down` removes the containers and the network, even after a crash.
     """
 
 
 @lab.command()
 @_name
 @click.option("--nodes", type=click.IntRange(1, state.NODES_MAX), default=3, show_default=True,
-              help="How many nodes to make.")
+              help="Number of nodes to create.")
 @click.option("--release", type=click.Choice(sources.RELEASES), default="bookworm",
               show_default=True, help="Debian release of the nodes.")
-@click.option("--package", "packages", multiple=True, help="Debian package for the nodes; repeatable.")
+@click.option("--package", "packages", multiple=True, help="Debian package for the nodes; may be repeated.")
 @click.option("--deb", type=click.Path(path_type=Path), default=None,
-              help="Package file of Synod to install; by default the newest build/synod_*.deb here, if any.")
+              help="Synod package to install; by default the newest ./build/synod_*.deb, if any.")
 @click.option("--on-reset", type=click.Choice(("stay", "boot")), default="stay",
-              show_default=True, help="What a node does that resets itself: stay down, or boot again.")
+              show_default=True, help="Whether a node that resets itself stays down or boots again.")
 def up(name: str, nodes: int, release: str, packages: tuple[str, ...], deb: Path | None,
        on_reset: str) -> None:
-    """Make the nodes and boot them.
+    """Create the nodes and boot them.
 
-    The first lab of a release takes a minute: its root file system is built, and kept in
-    /var/cache/synod-lab/, which may be removed while no lab is up.
+    The first lab of each release takes a minute, because its root file system is built. That is cached
+    in /var/cache/synod-lab/, which may be removed while no lab is up.
     """
     deb = deb or _newest_deb()
     if deb is None:
-        click.echo("no package of Synod given: the nodes run without it; see --deb", err=True)
+        click.echo("no Synod package found, so the nodes run without Synod; see --deb", err=True)
     made = Lab(name)
     made.up(nodes, release, packages, deb, on_reset)
     for node in made.state.nodes:
@@ -58,9 +58,9 @@ def up(name: str, nodes: int, release: str, packages: tuple[str, ...], deb: Path
 @click.argument("node")
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def execute(name: str, node: str, command: tuple[str, ...]) -> None:
-    """Run COMMAND as root in NODE, or a login shell; its exit status is this command's.
+    """Run COMMAND, or a login shell, as root in NODE, and exit with its status.
 
-    NODE may be `outside`: then COMMAND is a program of this machine that sees only the lab's network.
+    If NODE is `outside`, COMMAND is a program of this machine that sees only the lab's network.
     """
     if command[:1] == ("--",):
         command = command[1:]
@@ -81,17 +81,17 @@ def kill(name: str, nodes: tuple[str, ...]) -> None:
 @_name
 @click.argument("nodes", nargs=-1, required=True, metavar="NODE...")
 def boot(name: str, nodes: tuple[str, ...]) -> None:
-    """Switch nodes on and wait until they have booted; their disks are as they left them."""
+    """Power nodes on and wait until they have booted; their disks keep their contents."""
     _for_each(Lab.attach(name).boot, nodes)
 
 
 @lab.command()
 @_name
-@click.option("--one-way", is_flag=True, help="Drop only what goes from A to B.")
+@click.option("--one-way", is_flag=True, help="Drop only the packets from A to B.")
 @click.argument("a")
 @click.argument("b")
 def cut(name: str, a: str, b: str, one_way: bool) -> None:
-    """Drop everything between the nodes A and B; either may be `outside`."""
+    """Drop all packets between the nodes A and B; either may be `outside`."""
     Lab.attach(name).cut(a, b, one_way=one_way)
 
 

@@ -17,7 +17,7 @@ file_argument = click.argument("file", required=False, metavar="[FILE]", type=cl
 
 @click.group()
 def log() -> None:
-    """Look at the log in which the cluster's decisions are, or move it."""
+    """Inspect the cluster's log, or migrate it to or from etcd."""
 
 
 log.add_command(migrate)
@@ -30,7 +30,7 @@ log.add_command(migrate)
 @no_pager_option
 @pass_session
 def check(session: Session, file: Path | None) -> None:
-    """Read a log and its snapshot to their ends, and say whether anything is lost."""
+    """Check a log file and its snapshot for damaged or missing data."""
     path = file or _own_log()
     found = inspect.check(path)
     if session.output.is_json:
@@ -46,7 +46,7 @@ def check(session: Session, file: Path | None) -> None:
 @no_pager_option
 @pass_session
 def dump(session: Session, file: Path | None) -> None:
-    """Print what a log holds, write by write."""
+    """Print the contents of a log file, in the order in which they were written."""
     facts = inspect.dump(file or _own_log())
     if session.output.is_json:
         session.output.data([fact.data for fact in facts])
@@ -69,7 +69,7 @@ def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...
         ("Term", f"{hard.term}, vote for {hard.vote}" if hard.vote else f"{hard.term}, no vote"),
         ("Entries", f"{entries}, committed up to {hard.commit}"),
         ("Size", f"{found.bytes} bytes in {found.frames} writes"),
-        ("Incomplete", f"{found.torn_bytes} bytes of a last write that nobody relies on"
+        ("Incomplete", f"{found.torn_bytes} bytes of an interrupted last write (harmless)"
          if found.torn_bytes else "no"),
         ("Snapshot", _snapshot(found)),
     )
@@ -77,10 +77,10 @@ def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...
 
 def _snapshot(found: inspect.Summary) -> str:
     if found.snapshot is None or found.state is None:
-        return "none, and none is missing"
+        return "none (not needed)"
     text = (f"up to entry {found.snapshot.index}, {len(found.snapshot.state)} bytes (nodes: "
             f"{len(found.state.nodes)}, units: {len(found.state.rows)})")
-    follows = "goes on" if found.snapshot.index == found.base else "is about to begin anew"
+    follows = "continues" if found.snapshot.index == found.base else "will be rewritten to begin"
     return f"{text}; the log {follows} after it"
 
 

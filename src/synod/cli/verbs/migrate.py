@@ -19,15 +19,20 @@ POLL_SEC: Final = 0.25
 @talk_options
 @pass_session
 def migrate(session: Session) -> None:
-    """Move the log into etcd, or back onto the nodes, as synod.conf says on all of them; units run on."""
+    """Migrate the log to etcd, or back to the nodes.
+
+    First set Log= in synod.conf on all nodes. Units keep running during the migration.
+    """
     before = _moves(session)
     session.change("migrate-log", {})
     deadline = time.monotonic() + MOVE_SEC
     while _moves(session) in (before, None):
         if time.monotonic() > deadline:
-            raise IndefiniteError("the log moves, and this node does not follow yet; see: synodctl status")
+            raise IndefiniteError(
+                "the migration has begun, but this node does not use the new log yet; see: synodctl status"
+            )
         time.sleep(POLL_SEC)
-    session.output.note("The log has moved.")
+    session.output.note("The log was migrated.")
 
 
 def _moves(session: Session) -> object:

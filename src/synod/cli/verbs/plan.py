@@ -14,7 +14,7 @@ from synod.base.codec import MalformedError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
-from synod.cli.common.client import MisunderstoodError
+from synod.cli.common.client import BAD_REPLY, MisunderstoodError
 from synod.cli.common.options import Session, data_options, pass_session, talk_options
 from synod.cli.verbs.unit import an_object
 from synod.config.edits import Edit, edits, place, subject
@@ -56,11 +56,11 @@ def propose(session: Session, files: Sequence[Path]) -> Proposal:
     answer = an_object(session.query("state", {"units": list(dict.fromkeys(map(subject, files)))}))
     image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
     if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
-        raise MisunderstoodError("the agent's answer is not understood; is it of another version?")
+        raise MisunderstoodError(BAD_REPLY)
     try:
         state = decode_state(b64decode(image, validate=True))
     except (MalformedError, ValueError):
-        raise MisunderstoodError("the agent's answer is not understood; is it of another version?") from None
+        raise MisunderstoodError(BAD_REPLY) from None
     root = Paths.from_environment().root
     return Proposal(
         state=state,
@@ -77,7 +77,7 @@ def propose(session: Session, files: Sequence[Path]) -> Proposal:
 @data_options
 @pass_session
 def plan(session: Session, files: tuple[Path, ...]) -> int:
-    """Say what changed unit files would start, stop or move, without changing anything."""
+    """Show which units would start, stop or move if the unit files were installed."""
     found = propose(session, files)
     plan_id = found.plan_id if files else None
     annotations = {one.unit: one.spec for one in found.edits if one.spec is not None or one.was_annotated}
@@ -147,4 +147,4 @@ def _words(down: Span | None) -> str:
 
 def _reason(text: str, changed: Sequence[str]) -> str:
     """Add what is systemd's business: no new setting restarts anything."""
-    return f"{text}; {', '.join(changed)}: in force from its next start at the latest" if changed else text
+    return f"{text}; {', '.join(changed)}: in effect from the next start at the latest" if changed else text

@@ -43,7 +43,7 @@ class Property(click.ParamType):
 def set_property(session: Session, assignment: tuple[str, str]) -> None:
     """Set a property of the whole cluster, such as Strategy=balanced.
 
-    Without a VALUE it is reset.
+    An empty VALUE resets the property to its default.
     """
     name, value = assignment
     session.change("set-property", {"name": name, "value": value})

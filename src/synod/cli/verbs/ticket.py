@@ -20,9 +20,10 @@ COLUMNS = ("TICKET", "STATE", "SINCE", "UNITS")
 @talk_options
 @pass_session
 def ticket(session: Session, verb: str, name: str) -> None:
-    """Grant or revoke what units with Ticket= need.
+    """Grant or revoke a ticket, which units with Ticket= need in order to run.
 
-    VERB is grant or revoke; standby, which stops the units and keeps the ticket; or activate, its end.
+    VERB is grant, revoke, standby or activate. standby stops the units but keeps the ticket, and
+    activate ends the standby.
     """
     session.change("ticket", {"ticket": name, "verb": verb})
 

@@ -9,7 +9,7 @@ import click
 
 from synod.base.errors import NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
-from synod.cli.common.client import MisunderstoodError
+from synod.cli.common.client import BAD_REPLY, MisunderstoodError
 from synod.cli.common.names import Node, Unit
 from synod.cli.common.options import Session, data_options, pass_session, talk_options
 from synod.cli.common.output import NOTHING, Output
@@ -17,7 +17,7 @@ from synod.host.paths import Paths
 
 unit_argument = click.argument("unit", type=Unit())
 
-BOUND_COLUMNS = ("UNIT", "NODE LOST", "LEADER LOST", "WHY NEVER")
+BOUND_COLUMNS = ("UNIT", "MAX-TAKEOVER", "MAX-TAKEOVER-FROM-LEADER", "REASON")
 UNIT_COLUMNS = ("UNIT", "DESIRED", "PLACED", "STATE", "REASON")
 UNKNOWN = "unknown"
 LOCAL_ONLY = "state on this node only; the cluster's state is unknown"
@@ -45,7 +45,7 @@ def list_units(session: Session) -> None:
 @data_options
 @pass_session
 def show(session: Session, unit: str) -> None:
-    """Print everything that the cluster knows of a unit."""
+    """Show all properties that the cluster has for a unit."""
 
     def print_local(output: Output, rows: Rows) -> None:
         for row in rows:
@@ -62,31 +62,31 @@ def show(session: Session, unit: str) -> None:
 
 @click.command()
 @unit_argument
-@click.option("--wait", is_flag=True, help="Return when the unit is active, or cannot be.")
+@click.option("--wait", is_flag=True, help="Wait until the unit is active, or cannot be started.")
 @talk_options
 @pass_session
 def start(session: Session, unit: str, wait: bool) -> None:
-    """Start a unit where it belongs, and what it requires before it."""
+    """Start a unit, and the units that it requires, on the nodes that the cluster chooses."""
     session.change("start", {"unit": unit, "wait": wait}, waits_for_units=wait)
 
 
 @click.command()
 @unit_argument
-@click.option("--wait", is_flag=True, help="Return when no instance of the unit runs.")
+@click.option("--wait", is_flag=True, help="Wait until no instance of the unit is running.")
 @talk_options
 @pass_session
 def stop(session: Session, unit: str, wait: bool) -> None:
-    """Stop every instance of a unit, after what depends on it."""
+    """Stop every instance of a unit, after the units that depend on it."""
     session.change("stop", {"unit": unit, "wait": wait}, waits_for_units=wait)
 
 
 @click.command()
 @unit_argument
-@click.option("--wait", is_flag=True, help="Accepted for symmetry: a restart is always waited for.")
+@click.option("--wait", is_flag=True, help="Has no effect: restart always waits for the unit.")
 @talk_options
 @pass_session
 def restart(session: Session, unit: str, wait: bool) -> None:
-    """Restart a unit in place on every node that runs it; start it when none does."""
+    """Restart a unit on every node that runs it, or start it if it is not running."""
     del wait
     session.change("restart", {"unit": unit}, waits_for_units=True)
 
@@ -97,18 +97,18 @@ def restart(session: Session, unit: str, wait: bool) -> None:
 @talk_options
 @pass_session
 def move(session: Session, unit: str, node: str) -> None:
-    """Move a unit to a node, once; from there it fails over like any other."""
+    """Move a unit to a node. The unit is not pinned there, and can still fail over."""
     session.change("move", {"unit": unit, "node": node})
 
 
 @click.command()
 @unit_argument
 @click.option("--from", "node", type=Node(), required=True, metavar="NODE",
-              help="The node whose annotation is to count.")
+              help="The node whose annotation is adopted.")
 @talk_options
 @pass_session
 def adopt(session: Session, unit: str, node: str) -> None:
-    """Let one node's annotation of a unit count where nodes disagree."""
+    """Apply one node's annotation of a unit to the whole cluster, if the nodes disagree."""
     session.change("adopt", {"unit": unit, "node": node})
 
 
@@ -117,7 +117,12 @@ def adopt(session: Session, unit: str, node: str) -> None:
 @data_options
 @pass_session
 def list_bounds(session: Session) -> None:
-    """Print how long each unit may be away, at the worst, when its node loses its power."""
+    """Show the worst-case takeover time of each exclusive unit.
+
+    MAX-TAKEOVER is the time from a power loss of the unit's node until the unit gets a start job on
+    another node. MAX-TAKEOVER-FROM-LEADER applies if the lost node was also the leader. If either
+    is "never", REASON explains why.
+    """
     data = session.query("bounds")
     if session.output.is_json:
         session.output.data(data)
@@ -139,7 +144,7 @@ def span(value: object) -> str:
     if value is None:
         return "never"
     if not isinstance(value, int):
-        raise MisunderstoodError("the agent's answer is not understood; is it of another version?")
+        raise MisunderstoodError(BAD_REPLY)
     return format_span(Usec(value))
 
 
@@ -181,14 +186,14 @@ def print_units(output: Output, data: object) -> None:
 def an_object(value: object) -> Mapping[str, object]:
     """Return a JSON object of an answer; what else an agent sends is not understood."""
     if not isinstance(value, dict):
-        raise MisunderstoodError("the agent's answer is not understood; is it of another version?")
+        raise MisunderstoodError(BAD_REPLY)
     return value
 
 
 def objects(value: object) -> list[Mapping[str, object]]:
     """Return an array of JSON objects of an answer."""
     if not isinstance(value, list):
-        raise MisunderstoodError("the agent's answer is not understood; is it of another version?")
+        raise MisunderstoodError(BAD_REPLY)
     return [an_object(item) for item in value]
 
 

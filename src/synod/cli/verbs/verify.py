@@ -24,7 +24,7 @@ from synod.host.virtualization import virtualization
 @no_pager_option
 @pass_session
 def verify(session: Session, files: tuple[Path, ...]) -> int:
-    """Check annotations without asking the agent."""
+    """Check the annotations in unit files, without the agent."""
     root = Paths.from_environment().root
     findings = find(root, files or None, virtualization=virtualization() if root == Path("/") else "")
     if session.output.is_json:

@@ -13,7 +13,7 @@ import click
 from synod.base.codec import MalformedError
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import NodeName, UnitName
-from synod.cli.common.client import MisunderstoodError
+from synod.cli.common.client import BAD_REPLY, MisunderstoodError
 from synod.cli.common.names import Node
 from synod.cli.common.options import Session, data_options, pass_session, talk_options
 from synod.cli.verbs.history import recall
@@ -26,14 +26,14 @@ from synod.planner.whatif.dry_run import DryRun
 @click.command()
 @unit_argument
 @click.option("--node", type=Node(), default=None, metavar="NODE",
-              help="Say what would let it run on this node.")  # fmt: skip
+              help="Show which changes would let the unit run on NODE.")  # fmt: skip
 @click.option("--at", "when", default=None, metavar="TIME",
-              help="Explain it for a time in the past, or after an entry of the log.")  # fmt: skip
+              help="Explain the placement at a past time, or after a log entry.")  # fmt: skip
 @talk_options
 @data_options
 @pass_session
 def why(session: Session, unit: str, node: str | None, when: str | None) -> None:
-    """Explain why a unit runs where it does, or what keeps it from running, node by node."""
+    """Explain why a unit runs where it does, or why it is not running, node by node."""
     if when is not None:
         answer = recall(session, UnitName(unit), when)
     else:
@@ -60,7 +60,7 @@ def _find(image: str, unit: str, node: str | None) -> Answer:
     try:
         dry_run = DryRun(b64decode(image, validate=True))
     except (MalformedError, ValueError):
-        raise MisunderstoodError("the agent's answer is not understood; is it of another version?") from None
+        raise MisunderstoodError(BAD_REPLY) from None
     return counterfactual(dry_run, UnitName(unit), NodeName(node) if node is not None else None)
 
 
@@ -75,14 +75,14 @@ def _sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
     """Say where the unit would run, if what, and which commands make it so; empty when that is no news."""
     found = least.found
     if found is None:
-        more = "" if least.is_proved else ", though not everything was tried"
+        more = "" if least.is_proved else ", but the search was incomplete"
         let = "have let" if is_past else "let"
-        return f"Nothing was found that would {let} it run on {node}{more}." if node is not None else ""
+        return f"No change was found that would {let} it run on {node}{more}." if node is not None else ""
     if not found.suggestions:
         return ""
     conditions = " and ".join(one.otherwise for one in found.suggestions)
     verbs = "; ".join(one.verb for one in found.suggestions if one.verb)
-    more = "" if least.is_proved else " (less may do: not everything was tried)"
+    more = "" if least.is_proved else " (the search was incomplete, so fewer changes may be enough)"
     if is_past:
         return f"It would have run on {found.node} if {conditions}{more}."
     return f"It would run on {found.node} if {conditions}{more}{f': {verbs}' if verbs else '.'}"
@@ -93,7 +93,7 @@ def _node_row(name: str, node: Mapping[str, object]) -> tuple[object, ...]:
     reasons = [
         f"{_score(reason.get('points'))} {reason.get('text')}" for reason in objects(node.get("reasons"))
     ]
-    said = node.get("blocked") or "; ".join(reasons) or "nothing speaks for or against it"
+    said = node.get("blocked") or "; ".join(reasons) or "no preference applies"
     return name, _score(node.get("score")), node.get("placed"), said
 
 

@@ -36,7 +36,7 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
         if key in UNIT_KEYS and seen.setdefault(name, mention) is mention:
             yield from _target(view, unit, mention)
         if key in _NEEDS and name not in ordered:
-            message = f"{key}={name} does not wait for it"
+            message = f"{key}={name} does not wait until that unit is up"
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
 
 
@@ -44,7 +44,7 @@ def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
     """More providers than PID 1 can load and wait for between two watchdog pings."""
     named = list({one.value: one for one in annotation.mentions if one.key in _MIRRORED}.values())
     if len(named) > PROVIDERS_MAX:
-        message = f"it pulls in {len(named)} units, which can keep systemd busy until the node is reset"
+        message = f"pulling in {len(named)} units can keep systemd busy for so long that the node is reset"
         hint = f"start them in groups of {PROVIDERS_MAX} at most"
         yield at_mention(named[PROVIDERS_MAX], unit, "too-many-providers", message, hint)
 
@@ -54,7 +54,7 @@ def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]
     key, name = mention.key, mention.value
     target = view.index.resolve(name)
     if target != name:
-        message = f"{key}={name} is another name of {target}"
+        message = f"{key}={name} is an alias of {target}"
         yield at_mention(mention, unit, "alias", message, f"write {key}={target}")
     elif view.annotation(name) is None and not is_own_unit(name):
         other = view.units.get(UnitName(name))
@@ -63,7 +63,7 @@ def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]
         elif other.is_masked:
             what, hint = "is masked", ""
         else:
-            what, hint = "has no [X-Synod] section", "if this node's own is meant, write it in [Unit]"
+            what, hint = "has no [X-Synod] section", "for a local dependency, write it in [Unit]"
         message = f"{key}={name} {what} on this node"
         yield at_mention(mention, unit, "unannotated-dependency", message, hint)
 

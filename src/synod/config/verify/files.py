@@ -69,7 +69,7 @@ def gate_removed(unit: LoadedUnit) -> Iterator[Finding]:
     for file in unit.dropins:
         path = Path(file.path)
         if path.name == DROPIN and "run" not in path.parts[-5:-4]:
-            message = "a drop-in of this name takes the place of the one that the generator makes"
+            message = "a drop-in of this name replaces the drop-in that the generator writes"
             yield finding(
                 "gate-removed", message, file=file.path, unit=unit.name, hint="rename or remove it"
             )
@@ -94,7 +94,7 @@ def type_wide(index: UnitIndex) -> Iterator[Finding]:
             for header in file.headers:
                 if header.name == SECTION:
                     message = f"[X-Synod] cannot be given to all units of type {stem}"
-                    hint = "use a drop-in of each unit"
+                    hint = "use a drop-in for each unit"
                     yield finding("type-wide", message, file=file.path, line=header.line, hint=hint)
 
 
@@ -118,10 +118,10 @@ def right_name(path: Path) -> str:
     if path.name.startswith("."):
         return ""
     if directory.suffix != ".d":
-        return f"call it {_with_type(path.name)}" if _with_type(path.name) else ""
+        return f"rename it to {_with_type(path.name)}" if _with_type(path.name) else ""
     if is_unit_name(stem) or stem in UNIT_TYPES:
-        return "" if path.suffix else f"call it {path.name}.conf"
-    return f"call its directory {_with_type(stem)}.d" if _with_type(stem) else ""
+        return "" if path.suffix else f"rename it to {path.name}.conf"
+    return f"rename its directory to {_with_type(stem)}.d" if _with_type(stem) else ""
 
 
 def _with_type(name: str) -> str:

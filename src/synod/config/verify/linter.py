@@ -143,7 +143,7 @@ def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     if annotation is not None:
         yield from annotation.findings
         if unit.fragment is None and not unit.is_masked:
-            message = "annotated by a drop-in, but no unit file of that name is here"
+            message = "annotated by a drop-in, but this node has no unit file of that name"
             hint = view.similar(unit.name)
             yield at_annotation(annotation, "no-fragment", message, hint=hint)
         yield from edges(view, unit, annotation)

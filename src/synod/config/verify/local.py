@@ -61,10 +61,10 @@ def _judge(view: View, line: _Line) -> Iterator[Finding]:
     is_packaged = line.file.startswith(f"{view.index.root / _VENDOR}/") and unit.annotation is None
     if _is_missing(view, name):
         if key in _NEEDS:
-            message = "fails: only other nodes have it"
+            message = "fails: that unit does not exist on this node"
             yield line.finding("only-elsewhere", message, f"move it to [{SECTION}]")
         elif not is_packaged and not _is_repeated(view, line):
-            message = "does nothing: only other nodes have it"
+            message = "has no effect: that unit does not exist on this node"
             yield line.finding("only-elsewhere", message, f"write it in [{SECTION}]")
         return
     theirs = view.spec(name)
@@ -74,23 +74,23 @@ def _judge(view: View, line: _Line) -> Iterator[Finding]:
         return
     if key in ("Requires", "Requisite"):
         hint = f"move it to [{SECTION}]" if unit.annotation else f"use BindsTo={name} and After={name}"
-        message = f"is fulfilled also where {name} is not placed and does not run"
+        message = f"is satisfied even on nodes where {name} is not placed and does not run"
         yield line.finding("local-requires", message, hint)
     elif unit.annotation is not None:
         yield from _between_nodes(view, line)
     elif is_away and not is_packaged and key in ("BindsTo", *_ORDER):
-        what = "fails" if key == "BindsTo" else "does nothing"
+        what = "fails" if key == "BindsTo" else "has no effect"
         hint = f"annotate {unit.name}, and write it in [{SECTION}]"
-        yield line.finding("only-elsewhere", f"{what}: {name} may not run on this node", hint)
+        yield line.finding("only-elsewhere", f"{what}: {name} is not allowed on this node", hint)
 
 
 def _between_nodes(view: View, line: _Line) -> Iterator[Finding]:
     """Judge what one unit of the cluster says of another one, which may be on another node."""
     if line.key == "BindsTo":
-        message = f"keeps it from running anywhere but beside {line.name}"
+        message = f"lets the unit run only on the same node as {line.name}"
         yield line.finding("local-dependency", message, f"move it to [{SECTION}]")
     elif line.key != "Wants" and not _is_repeated(view, line):
-        message = "holds only where both run on the same node"
+        message = "applies only if both units run on the same node"
         hint = f"write it in [{SECTION}], or add ColocateWith={line.name}"
         yield line.finding("local-dependency", message, hint)
 

@@ -62,7 +62,7 @@ def _quarrels(
         before = together if is_firm else {unit.name: None}
         for one, other in divided:
             if (one in before and other in group) or (one in group and other in before):
-                message = f"{mention.key}={mention.value}, and {one} has {divides}={other}"
+                message = f"{mention.key}={mention.value} contradicts {divides}={other} of {one}"
                 yield at_mention(mention, unit, "contradiction", message)
                 break
         together |= group if is_firm else {}
@@ -79,7 +79,7 @@ def _impossible(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Ite
     for number, (mention, condition) in enumerate(conditions):
         conflicting = next((one for _, one in conditions[:number] if _exclude(one, condition)), None)
         if conflicting is not None:
-            message = f"{mention.key}={mention.value} and {conflicting} cannot both hold"
+            message = f"{mention.key}={mention.value} and {conflicting} cannot both be true"
             yield at_mention(mention, unit, "contradiction", message)
             return
     naming = [mention for mention, condition in conditions if condition.attribute == NAME]
@@ -90,11 +90,11 @@ def _too_few(unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Itera
     """Say of keys that name nodes when they leave fewer than are needed."""
     left = eligible(spec)
     names = dict.fromkeys(f"{mention.key}=" for mention in mentions)
-    keys, leave = " and ".join(names), "leaves" if len(names) == 1 else "leave"
+    keys, allow = " and ".join(names), "allows" if len(names) == 1 else "allow"
     if left == ():
-        yield at_mention(mentions[-1], unit, "contradiction", f"{keys} {leave} no node")
+        yield at_mention(mentions[-1], unit, "contradiction", f"{keys} {allow} no node")
     elif left is not None and (spec.instances or 0) > len(left):
-        message = f"Instances={spec.instances}, and {keys} {leave} {len(left)}"
+        message = f"Instances={spec.instances} needs more nodes than the {len(left)} that {keys} {allow}"
         yield at_mention(mentions[0], unit, "too-few-nodes", message)
 
 
@@ -123,12 +123,15 @@ def _company(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSp
         if other is None:
             continue
         if other.instances is not None and (spec.instances or 1) > other.instances:
-            message = f"Instances={spec.instances}, and {mention.value} has {other.instances} to go with"
+            message = (
+                f"Instances={spec.instances}, but the unit is colocated with {mention.value}, "
+                f"which has Instances={other.instances}"
+            )
             yield at_mention(mention, unit, "too-few-nodes", message)
         theirs = _common(view, mention.value)
         both = _meet(left, theirs)
         if left and theirs and not both:
-            message = f"ColocateWith={mention.value}, which may run on none of the same nodes"
+            message = f"ColocateWith={mention.value} cannot be satisfied: no node allows both units"
             yield at_mention(mention, unit, "disjoint-nodes", message)
             return
         left = both
@@ -157,14 +160,14 @@ def _too_close(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitS
         if other is None:
             continue
         if other.instances is None:
-            message = f"SeparateFrom={mention.value}, which runs on every node"
+            message = f"SeparateFrom={mention.value} has no effect: that unit has Instances=all"
             yield at_mention(mention, unit, "no-effect", message)
             continue
         theirs, needed = eligible(other), (spec.instances or 1) + other.instances
         nodes = dict.fromkeys((*(ours or ()), *(theirs or ())))
         if ours and theirs and len(nodes) < needed:
             message = (
-                f"SeparateFrom={mention.value}: both together need {needed} nodes and have {len(nodes)}"
+                f"SeparateFrom={mention.value}: the two units need {needed} nodes, but may use {len(nodes)}"
             )
             yield at_mention(mention, unit, "too-few-nodes", message)
 
@@ -179,16 +182,17 @@ def _useless_affinities(
         for mention in annotation.of(key):
             said, other = f"{key}={mention.value}", view.spec(mention.value)
             if mention.value in musts:
-                message = f"{said}, and {musts[UnitName(mention.value)]} leaves no choice"
+                message = f"{said} has no effect: {musts[UnitName(mention.value)]} takes precedence"
                 yield at_mention(mention, unit, "no-effect", message)
             elif other is not None and other.instances is None:
-                yield at_mention(mention, unit, "no-effect", f"{said}, which runs on every node")
+                message = f"{said} has no effect: that unit has Instances=all"
+                yield at_mention(mention, unit, "no-effect", message)
             elif other is not None and _meet(eligible(spec), eligible(other)) == ():
-                message = f"{said}, which may run on none of the same nodes"
+                message = f"{said} has no effect: no node allows both units"
                 yield at_mention(mention, unit, "no-effect", message)
     for mention in annotation.of("Serialize"):
         if (other := view.spec(mention.value)) is not None and other.instances is None:
-            message = f"Serialize={mention.value}, which runs on every node and takes no turns"
+            message = f"Serialize={mention.value} has no effect: that unit has Instances=all"
             yield at_mention(mention, unit, "no-effect", message)
 
 
@@ -213,7 +217,7 @@ def _useless_preferences(unit: LoadedUnit, annotation: Annotation, spec: UnitSpe
     """Report preferences that have no effect."""
     for key, when in _idle_keys(spec):
         for mention in annotation.of(key):
-            yield at_mention(mention, unit, "no-effect", f"{key}= means nothing {when}")
+            yield at_mention(mention, unit, "no-effect", f"{key}= has no effect {when}")
     if not spec.is_exclusive:
         return
     for mention, preference in zip(annotation.of("Prefer"), spec.prefer, strict=True):
@@ -221,6 +225,8 @@ def _useless_preferences(unit: LoadedUnit, annotation: Annotation, spec: UnitSpe
         if not is_of_a_node or preference.score == -INFINITY:
             continue
         if spec.nodes and preference.value not in spec.nodes:
-            yield at_mention(mention, unit, "no-effect", f"Prefer={preference}, and Nodes= leaves it out")
+            message = f"Prefer={preference} has no effect: Nodes= does not list that node"
+            yield at_mention(mention, unit, "no-effect", message)
         elif preference.value in spec.avoid_nodes:
-            yield at_mention(mention, unit, "no-effect", f"Prefer={preference}, and AvoidNodes= names it")
+            message = f"Prefer={preference} has no effect: AvoidNodes= lists that node"
+            yield at_mention(mention, unit, "no-effect", message)

@@ -25,14 +25,14 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
         yield from endings(unit, annotation)
     for key in ("RefuseManualStart", "RefuseManualStop"):
         if unit.is_true("Unit", key):
-            yield at_assignment(unit, "refuse-manual", "Unit", key, "the agent's jobs would be refused")
+            yield at_assignment(unit, "refuse-manual", "Unit", key, "systemd would refuse the agent's jobs")
     if unit.is_true("Unit", "StopWhenUnneeded"):
-        message = "units of other nodes that need it do not count"
+        message = "systemd does not see the units on other nodes that need this unit"
         hint = f"move it to [{SECTION}]"
         yield at_assignment(unit, "stop-when-unneeded", "Unit", "StopWhenUnneeded", message, hint=hint)
     socket = _accepting_socket(view, unit)
     if socket:
-        message = f"{socket} starts an instance for each connection; those cannot be placed"
+        message = f"{socket} starts an instance for each connection; such instances cannot be placed"
         yield at_annotation(annotation, "accept-socket", message)
 
 
@@ -44,7 +44,7 @@ def pausable(view: View, virtualization: str, fence: FenceConfig) -> Iterator[Fi
     is_covered = fence.problems or any(device.covers(NodeName(view.node)) for device in fence.devices)
     annotation = view.annotation(exclusive) if exclusive is not None else None
     if virtualization not in ("", "none") and annotation is not None and not is_covered:
-        message = f"this node is a virtual machine ({virtualization}), whose pauses no lease can see"
+        message = f"this node is a virtual machine ({virtualization}), and a lease does not cover its pauses"
         yield at_annotation(annotation, "pausable-node", message, hint="give the node a fence device")
 
 
@@ -68,10 +68,10 @@ def provider(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     needing = view.dependents(unit.name, ("BindsTo", "Requisite", *(() if is_told else ("Requires",))))
     waiting = view.dependents(unit.name, ("After",))
     if needing and is_oneshot and not unit.is_true("Service", "RemainAfterExit"):
-        message = f"{needing[0]} needs it, and it is not active once its commands have ended"
+        message = f"{needing[0]} needs this unit, but it does not stay active after its commands have ended"
         yield at_assignment(
             unit, "oneshot-provider", "Service", "Type", message, hint="add RemainAfterExit=yes"
         )
     elif waiting and not is_oneshot and kind in _NO_TYPE:
-        message = f"{waiting[0]} waits for it, and Type={kind} does not say when it is ready"
+        message = f"{waiting[0]} is ordered after this unit, but Type={kind} does not signal readiness"
         yield at_assignment(unit, "no-readiness", "Service", "Type", message, hint="use Type=notify")

@@ -42,12 +42,10 @@ def _stop_timeout(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]
     found = unit.last("Service", *_STOP_KEYS)
     if found is None:
         if unit.value("Service", "Type") != "oneshot":
-            message = (
-                "a stop that hangs holds other nodes up for as long as DefaultTimeoutStopSec= says, 90s"
-            )
+            message = "if a stop hangs, other nodes wait for DefaultTimeoutStopSec= (90s by default)"
             yield at_annotation(annotation, "no-stop-timeout", message, hint="add TimeoutStopSec=")
     elif _span(found[1].value, _STOP_DEFAULT) is None:
-        message = "a stop that hangs holds other nodes up for ever"
+        message = "if a stop hangs, other nodes wait forever"
         yield at_assignment(unit, "endless-stop", "Service", found[1].key, message, hint="set a time span")
 
 
@@ -63,7 +61,7 @@ def _restarts(unit: LoadedUnit) -> Iterator[Finding]:
     if delay is None or within is None or (count and delay * count < within):
         return
     limit = f"the start limit ({count} in {format_span(within)})" if count and within else "a start limit"
-    message = f"every {format_span(delay)}, which never reaches {limit}: no other node is ever tried"
+    message = f"restarting every {format_span(delay)} never reaches {limit}, so no other node is ever tried"
     longer = Usec(max(2 * delay * (count or _BURST_DEFAULT), _INTERVAL_DEFAULT))
     hint = f"add StartLimitIntervalSec={format_span(longer)}"
     yield at_assignment(unit, "endless-restart", "Service", "Restart", message, hint=hint)

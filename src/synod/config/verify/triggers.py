@@ -31,7 +31,7 @@ def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
     hint = f"give {target} ColocateWith={unit.name} and After={unit.name}"
     is_alone = _is_enabled(view, unit.name) and not _is_pulled_in(view, unit.name, target)
     if unit.annotation is None and is_alone:
-        message = f"starts nothing before {target} has been started here by somebody else"
+        message = f"cannot activate {target} until something else has started it on this node"
         yield finding(
             "idle-trigger", message, file=unit.fragment.path, unit=unit.name, hint=f"annotate it, and {hint}"
         )

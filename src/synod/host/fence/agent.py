@@ -101,15 +101,15 @@ class FenceCommand:
         async with self._lock:
             if not await self._ask_whether_switch(node):
                 return (
-                    f"{self._who()} cuts '{node}' off and leaves it running, so that it proves nothing;"
-                    f" name a device in {self.device.path} that switches it off"
+                    f"{self._who()} isolates '{node}' but leaves it running, so it cannot fence the node;"
+                    f" configure a device that powers it off in {self.device.path}"
                 )
             outcome = await self._run("status", node, self._deadline())
         if isinstance(outcome, Ended) and outcome.status == 0:
             return ""
         if isinstance(outcome, Ended) and outcome.status == _STATUS_OFF:
             cure = f"set PortMap= in {self.device.path}"
-            return f"{self._who()} reports '{node}' as off although it runs; {cure}"
+            return f"{self._who()} reports '{node}' as off although it is running; {cure}"
         return self._describe("status", node, outcome)
 
     async def _ask_whether_switch(self, node: NodeName) -> bool:
@@ -128,7 +128,7 @@ class FenceCommand:
         if not isinstance(outcome, Ended) or outcome.status != 0:
             return self._no_proof(action, node, outcome)
         if not device.is_verified:
-            return Confirmed(node=node, reason=f"{self._who()} says that '{node}' is off (Verify=no)")
+            return Confirmed(node=node, reason=f"{self._who()} switched '{node}' off (Verify=no)")
         check = await self._run("status", node, deadline)
         if isinstance(check, Ended) and check.status == _STATUS_OFF:
             return Confirmed(node=node, reason=f"{self._who()} reports '{node}' as off")
@@ -152,7 +152,7 @@ class FenceCommand:
         program = shutil.which(device.agent, path=self._path)
         if program is None:
             hint = "is it executable?" if "/" in device.agent else "try: apt install fence-agents"
-            return f"there is no program '{device.agent}'; {hint}"
+            return f"cannot find the program '{device.agent}'; {hint}"
         options = (("action", action), ("port", device.port(node)), ("nodename", node), *device.options)
         try:
             return await run(
@@ -175,8 +175,8 @@ class FenceCommand:
         what = f"{self._who()}: '{action}' of '{node}'"
         if isinstance(outcome, Killed):
             limit = format_span(self.device.timeout_usec)
-            rest = "killed" if outcome.is_gone else "killed, but hangs in the kernel"
-            return f"{what} did not end within {limit} and was {rest}; see whether the device answers"
+            rest = "killed" if outcome.is_gone else "killed, but is stuck in the kernel"
+            return f"{what} did not end within {limit} and was {rest}; check that the device is reachable"
         how = f"exited with {outcome.status}" if outcome.status >= 0 else f"died of signal {-outcome.status}"
         said = _last_line(outcome.stderr) or _last_line(outcome.stdout)
         return f"{what} {how}: {said}" if said else f"{what} {how}"

@@ -186,7 +186,7 @@ class Bus:
             try:
                 await stack.enter_async_context(other._open())
             except _CONNECT_ERRORS as error:
-                raise NotConnectedError(f"no second connection to the message bus: {error}") from error
+                raise NotConnectedError(f"cannot open a second bus connection: {error}") from error
             yield other
 
     async def _live(self) -> None:
@@ -224,7 +224,7 @@ class Bus:
         for future in pending.values():
             if not future.done():
                 future.set_exception(
-                    IndefiniteError("the message bus closed the connection before the answer came")
+                    IndefiniteError("the message bus closed the connection before the reply arrived")
                 )
         for listener in self._listeners:
             listener.lost()
@@ -284,7 +284,7 @@ class Bus:
         if connection is None:
             raise NotConnectedError(f"cannot call {member}: not connected to the message bus")
         if self._queued >= CALLS_QUEUED_MAX:
-            raise OverloadedError(f"cannot call {member}: {self._queued} calls wait already")
+            raise OverloadedError(f"cannot call {member}: {self._queued} calls are already queued")
         timeout = self._timeout_usec if timeout_usec is None else timeout_usec
         message = Message(
             destination=destination,

@@ -401,7 +401,7 @@ class Manager:
                 else:
                     await self._check()
             except SynodError as error:
-                _logger.warning("Cannot ask the service manager, retrying: %s", error)
+                _logger.warning("Cannot query the service manager, retrying: %s", error)
                 await asyncio.sleep(1)
                 if self._bus.is_connected:
                     self._needs_resync = True
