@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl: registers the verbs, and turns every error into one line and an exit status.
+"""The entry point of synodctl: registers the verbs, and maps each error to a message and an exit status.
 
-The only translator of errors. Verbs that need more than the agent are imported when they are used, so that
-``list-units`` starts fast, and works where the lab's requirements are missing. Source: synodctl(1).
+Verbs that need more than the agent client are imported on demand. That way ``list-units`` starts fast, and
+works even if the lab's dependencies are not installed. Source: synodctl(1).
 """
 
 import signal
@@ -60,7 +60,7 @@ LATER: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "lab": ("synod.cli.verbs.lab:lab", "Manage test clusters of systemd containers on this machine."),
 }
-"""Verb -> (where it is, its line in --help)."""
+"""The verbs that are imported on demand: verb -> ("module:attribute", summary in --help)."""
 
 GROUPS: Final = (
     ("Inspection", ("status", "list-nodes", "list-units", "list-tickets", "show", "why", "bounds")),
@@ -69,18 +69,18 @@ GROUPS: Final = (
     ("Cluster", ("init", "token", "join", "leave", "ticket", "pause", "resume", "set-property", "log")),
     ("Files and testing", ("plan", "apply", "verify", "cat-config", "import", "lab")),
 )
-"""The order of --help; every verb is in one of them."""
+"""The sections of --help, in order. Every verb is in exactly one section."""
 
 
 class Verbs(click.Group):
     """The verbs, some of which are imported on demand."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Name every verb, in the order of --help."""
+        """Return the names of all verbs, in the order of --help."""
         return [name for _, names in GROUPS for name in names]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Return a verb, importing it if need be."""
+        """Return a verb's command, importing its module if necessary."""
         if cmd_name not in LATER:
             return super().get_command(ctx, cmd_name)
         module, _, attribute = LATER[cmd_name][0].partition(":")
@@ -89,7 +89,8 @@ class Verbs(click.Group):
         except ModuleNotFoundError as error:
             raise SynodError(f"'{cmd_name}' needs the Python module '{error.name}'; install it") from None
         if isinstance(command, click.Group):
-            # Its default differs between releases of click; a missing verb is an error of usage in all.
+            # The default differs between releases of click. A missing verb must be a usage error with all of
+            # them.
             command.no_args_is_help = False
         return command
 
@@ -123,8 +124,8 @@ for _command in (*cluster.COMMANDS, *unit.COMMANDS):
 
 
 def main() -> NoReturn:
-    """Run synodctl for the words of the command line."""
-    # As every other tool: a reader that closes its end of the pipe ends us, silently.
+    """Run synodctl with the arguments of this process, and exit."""
+    # Exit silently when the reader closes the pipe, as other command-line tools do.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     for stream in (sys.stdout, sys.stderr):
         _never_fail_to_print(stream)
@@ -136,7 +137,7 @@ def main() -> NoReturn:
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run synodctl and return its exit status; whatever a user can cause is one line on standard error."""
+    """Run synodctl and return its exit status. Every expected error is printed as a single line."""
     try:
         result: object = synodctl.main(list(arguments), prog_name=PROGRAM, standalone_mode=False)
     except click.UsageError as error:
@@ -153,7 +154,7 @@ def run(arguments: Sequence[str]) -> int:
     except SynodError as error:
         print_error(str(error))
         return error.exit_status
-    except OSError as error:  # what neither the agent's conversation nor a file's reader expected
+    except OSError as error:  # not handled by the agent client or by the code that read a file
         reason = error.strerror or str(error)
         print_error(f"{error.filename}: {reason}" if error.filename else reason)
         return ExitStatus.FAILURE
@@ -170,5 +171,5 @@ def _one_line(text: str) -> str:
 
 
 def _never_fail_to_print(stream: Any) -> None:
-    """Show what the locale cannot express as an escape."""
+    """Make the stream escape the characters that the locale cannot encode."""
     stream.reconfigure(errors="backslashreplace")

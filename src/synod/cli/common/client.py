@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One question to the agent of this node, and its answer.
+"""Sends a request to this node's agent and receives the reply.
 
-Decides what a failed conversation means for the caller: nobody there, nothing changed, or outcome unknown.
-Refuses to know what is asked and how answers look on a terminal. The protocol is a line of JSON out, any
-number of ``{"status": TEXT}`` lines and one ``{"exit": INT, "text": TEXT, "data": ANY}`` line back, then the
-end of the stream.
+A failure is classified for the caller: there is no agent, nothing was changed, or the outcome is unknown.
+This module neither interprets requests nor formats replies.
+
+The client sends one line of JSON. The agent sends any number of ``{"status": TEXT}`` lines and a final
+``{"exit": INT, "text": TEXT, "data": ANY}`` line, and then closes the stream.
 """
 
 import json
@@ -21,14 +22,14 @@ from synod.base.usec import USEC_PER_SEC, Usec, format_span
 from synod.host.paths import Paths
 
 ANSWER_BYTES_MAX: Final = 64 << 20
-"""Far above the rows of ten thousand units, far below what hurts the machine that asks."""
+"""Far more than the rows of ten thousand units need, and small enough not to exhaust the client's memory."""
 
 QUERY_USEC: Final = Usec(10 * USEC_PER_SEC)
-"""A query is answered from memory; an agent that takes longer hangs, and its watchdog is about to end it."""
+"""Queries are answered from memory. An agent that takes longer is hung, and WatchdogSec= will end it."""
 CHANGE_USEC: Final = Usec(60 * USEC_PER_SEC)
-"""A change waits for the log, which may have to elect a leader first: the agent gives up after 10 s."""
+"""A change waits for the log, which may have to elect a leader first. The agent gives up after 10 s."""
 UNITS_USEC: Final = Usec(7 * 86400 * USEC_PER_SEC)
-"""Whoever waits for units waits for DependencyTimeoutSec=, which the agent enforces; a week is its limit."""
+"""The agent enforces DependencyTimeoutSec= on a request that waits for units. Its maximum is a week."""
 
 BAD_REPLY: Final = "cannot parse the agent's reply; the agent may run a different version"
 _CHUNK_BYTES: Final = 1 << 16
@@ -36,7 +37,7 @@ _EXIT_MAX: Final = 255
 
 
 class AgentError(SynodError):
-    """What the agent answered instead of success; it chose the exit status."""
+    """The agent replied with an error. ``status`` is the exit status that the agent chose."""
 
     def __init__(self, text: str, status: int) -> None:
         super().__init__(text)
@@ -44,12 +45,12 @@ class AgentError(SynodError):
 
 
 class MisunderstoodError(SynodError):
-    """The agent's answer to a query makes no sense; nothing was changed."""
+    """The agent's reply to a query cannot be parsed. Nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Question:
-    """What to ask, and how patiently; ``is_query`` says that asking changes nothing."""
+    """A request and its timeout. ``is_query`` is true if the request changes nothing."""
 
     method: str
     params: Mapping[str, object]
@@ -59,9 +60,9 @@ class Question:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What came back: a line for people, which may be empty, and data.
+    """The agent's reply: a message for the user, which may be empty, and data.
 
-    ``status`` other than 0 comes with data: a question was answered, and the answer is bad news.
+    A nonzero ``status`` means that a query was answered, but that its data reports a problem.
     """
 
     status: int
@@ -70,11 +71,11 @@ class Answer:
 
 
 def ask(question: Question, progress: Callable[[str], None]) -> Answer:
-    """Put one question to the agent and wait for the answer, handing on what it reports meanwhile.
+    """Send a request to the agent and wait for the reply, passing status lines to ``progress``.
 
-    Raises NoAgentError and NotPermittedError when nothing was asked, AgentError with what the agent refused,
-    TimedOutError and IndefiniteError when a change may or may not happen, MisunderstoodError for a query
-    whose answer makes no sense.
+    Raises NoAgentError or NotPermittedError if the request could not be sent, and AgentError if the agent
+    refused it. After TimedOutError or IndefiniteError the outcome of a change is unknown. A query raises
+    NoAgentError if the agent closes the connection, and MisunderstoodError if the reply cannot be parsed.
     """
     deadline = time.monotonic() + question.timeout_usec / USEC_PER_SEC
     with _connect(question.timeout_usec) as connection:
@@ -120,7 +121,7 @@ def _messages(
     try:
         connection.sendall(line, socket.MSG_NOSIGNAL)
     except (BrokenPipeError, ConnectionResetError):
-        pass  # it may have said why before it hung up
+        pass  # the agent may have sent a reason before it closed the connection
     except BlockingIOError:  # SO_SNDTIMEO
         raise TimeoutError from None
     for answer in _lines(connection, deadline):
@@ -131,7 +132,7 @@ def _messages(
 
 
 def _lines(connection: socket.socket, deadline: float) -> Iterator[bytes | None]:
-    """Yield complete lines until the peer hangs up; None once it has said more than it may."""
+    """Yield complete lines until the peer closes the stream; yield None beyond ANSWER_BYTES_MAX."""
     pending, total = bytearray(), 0
     while total <= ANSWER_BYTES_MAX:
         left = deadline - time.monotonic()
@@ -145,7 +146,7 @@ def _lines(connection: socket.socket, deadline: float) -> Iterator[bytes | None]
         if not chunk:
             return
         total += len(chunk)
-        # Only the new bytes are searched, or a long line would cost the square of its length.
+        # Search only the new bytes. Otherwise the time would be quadratic in the length of a line.
         *complete, rest = chunk.split(b"\n")
         for part in complete:
             yield bytes(pending + part)
@@ -155,7 +156,7 @@ def _lines(connection: socket.socket, deadline: float) -> Iterator[bytes | None]
 
 
 def _parse(line: bytes) -> Mapping[str, object] | None:
-    """Read one line of an answer; None when it is not one."""
+    """Parse a line of a reply; return None if it is malformed."""
     try:
         message = json.loads(line)
     except (ValueError, RecursionError):

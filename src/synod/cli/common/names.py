@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What users type for units, nodes, addresses and times, checked before anything is asked.
+"""Parses and validates the unit names, node names, addresses and time spans on the command line.
 
-Decides the notations; refuses to know which units and nodes there are, except to complete a word on a
-terminal. Source: systemctl(1) for unit names without a suffix.
+Only the syntax is checked. The agent is queried for existing names only for shell completion. Source:
+systemctl(1), for unit names without a suffix.
 """
 
 import ipaddress
@@ -20,7 +20,7 @@ from synod.cli.common.client import Question, ask
 
 PORT_MAX: Final = 65535
 COMPLETION_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""Longer is not worth a word."""
+"""How long shell completion waits for the agent."""
 TIMEOUT_MAX: Final = parse_span("4w")
 
 _HOST = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?\.?")
@@ -28,7 +28,7 @@ _BRACKETED = re.compile(r"\[([^\[\]]*)\](?::([0-9]+))?")
 
 
 class Unit(click.ParamType):
-    """A unit name; ``.service`` is added to one without a type."""
+    """A unit name; ``.service`` is appended if the name has no type suffix."""
 
     name = "unit"
 
@@ -52,7 +52,7 @@ class Node(click.ParamType):
     name = "node"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the name as it is."""
+        """Return the name unchanged, if it is valid."""
         if not is_node_name(value):
             self.fail(f"'{value[:80]}' is not a node name (a host name without its domain)", param, ctx)
         return value
@@ -70,7 +70,7 @@ class Ticket(click.ParamType):
     name = "ticket"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the name as it is."""
+        """Return the name unchanged, if it is valid."""
         if not is_ticket_name(value):
             self.fail(f"'{value[:80]}' is not a ticket name (up to 63 letters, digits and _.:-)", param, ctx)
         return value
@@ -83,7 +83,7 @@ class Ticket(click.ParamType):
 
 
 class Address(click.ParamType):
-    """``HOST``, ``HOST:PORT``, an IPv6 address, or ``[IPv6]:PORT``; becomes (host, port or None)."""
+    """``HOST``, ``HOST:PORT``, an IPv6 address or ``[IPv6]:PORT``, converted to (host, port or None)."""
 
     name = "address"
 
@@ -100,7 +100,7 @@ class Address(click.ParamType):
 
 
 class Span(click.ParamType):
-    """A time span of systemd.time(7), above zero; becomes microseconds."""
+    """A positive time span of systemd.time(7), converted to microseconds."""
 
     name = "span"
 
@@ -118,7 +118,7 @@ class Span(click.ParamType):
 
 
 def parse_address(text: str) -> tuple[str, int | None]:
-    """Take an address apart; raise ValueError with the reason."""
+    """Split an address into host and port. Raises ValueError if it is malformed."""
     host, port = text, ""
     bracketed = _BRACKETED.fullmatch(text)
     if bracketed is not None:
@@ -146,7 +146,7 @@ def _is_ip(text: str) -> bool:
 
 
 def _offer(method: str, field: str, incomplete: str) -> list[CompletionItem]:
-    """Ask the agent for names; without one there is nothing to offer, and no place for an error either."""
+    """Query the agent for names to complete. Errors yield no names, as completion cannot display them."""
     question = Question(method=method, params={}, timeout_usec=COMPLETION_USEC, is_query=True)
     try:
         data = ask(question, lambda _: None).data

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Options that many commands share, and the session that they fill in.
+"""Options that many commands share, and the session that stores their values.
 
-They are taken before and after the verb alike, as systemctl does. Decides their names; what they do is
-``output``'s and ``client``'s.
+As with systemctl, these options are accepted both before and after the verb. ``output`` and ``client``
+implement their effects.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,24 +23,24 @@ SETTINGS: Final[dict[str, Any]] = {"help_option_names": ["-h", "--help"], "max_c
 
 @dataclass(slots=True, kw_only=True)
 class Session:
-    """One run of the program."""
+    """The options of this invocation, and methods that send requests to the agent with them."""
 
     output: Output = field(default_factory=Output)
     timeout_usec: Usec | None = None
 
     def query(self, method: str, params: Mapping[str, object] | None = None) -> object:
-        """Ask for data; nothing is changed."""
+        """Send a query and return its data. Raises AgentError if the reply has a nonzero status."""
         answer = self.inquire(method, params)
         if answer.status:
             raise AgentError(answer.text or f"the agent cannot answer '{method}'", answer.status)
         return answer.data
 
     def inquire(self, method: str, params: Mapping[str, object] | None = None) -> Answer:
-        """Ask for data that may come with a bad status."""
+        """Send a query and return the whole reply, which may have both data and a nonzero status."""
         return self._ask(method, params or {}, QUERY_USEC, is_query=True)
 
     def change(self, method: str, params: Mapping[str, object], *, waits_for_units: bool = False) -> Answer:
-        """Ask for a change; what the agent has to say about it is shown to people."""
+        """Request a change, and print the agent's message on standard error."""
         self.output.is_verbose = self.output.is_verbose or waits_for_units
         answer = self._ask(method, params, UNITS_USEC if waits_for_units else CHANGE_USEC, is_query=False)
         self.output.note(answer.text)
@@ -57,7 +57,7 @@ pass_session = click.make_pass_decorator(Session, ensure=True)
 
 
 def _stores(act: Callable[[Session, Any], None]) -> Callable[[click.Context, click.Parameter, Any], None]:
-    """Make an option's callback that notes its value in the session, if it is given."""
+    """Return an option callback that stores the value in the session, if the option was given."""
 
     def callback(context: click.Context, _: click.Parameter, value: Any) -> None:
         if value is not None and value is not False:
@@ -87,7 +87,7 @@ def _set_timeout(session: Session, value: Usec) -> None:
 
 
 def _ignore(_: Session, __: bool) -> None:
-    """Output is never paged; the option is there for the hands of systemctl's users."""
+    """Do nothing. Output is never paged; --no-pager exists for compatibility with systemctl."""
 
 
 json_option = click.option(
@@ -120,6 +120,6 @@ def _all(*options: Callable[[Command], Command]) -> Callable[[Command], Command]
 
 
 talk_options = _all(quiet_option, verbose_option, timeout_option)
-"""For every command that asks the agent."""
+"""For every command that sends a request to the agent."""
 data_options = _all(json_option, no_legend_option, no_pager_option)
 """For every command that prints data."""

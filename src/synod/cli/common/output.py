@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The only printer: data goes to standard output, talk to standard error.
+"""Formats and prints the output of synodctl: tables, properties, JSON and colours.
 
-Decides how tables, properties, JSON and colours look; refuses to know what they say. What came from
-elsewhere is shown without control characters. Output is never paged.
+Data goes to standard output, and messages go to standard error. Control characters are escaped, because much
+of the text comes from other programs. Output is never paged.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ import click
 
 JSON_MODES: Final = ("short", "pretty", "off")
 NOTHING: Final = "-"
-"""An empty cell; a table with holes cannot be read by column."""
+"""Printed for an empty cell, so that scripts can split a table into columns."""
 
 _COLOURS: Final = {
     **dict.fromkeys(("active", "online", "started"), "green"),
@@ -30,7 +30,7 @@ _SWITCHED_OFF: Final = ("0", "no", "n", "false", "f", "off")
 
 @dataclass(slots=True, kw_only=True)
 class Output:
-    """How this run prints."""
+    """The output options of this invocation, and the methods that print according to them."""
 
     json_mode: str = "off"
     has_legend: bool = True
@@ -39,7 +39,7 @@ class Output:
 
     @property
     def is_json(self) -> bool:
-        """Whether data is printed for programs."""
+        """Whether data is printed as JSON."""
         return self.json_mode != "off"
 
     def data(self, value: object) -> None:
@@ -51,14 +51,14 @@ class Output:
         _write(clean(text))
 
     def table(self, header: Sequence[str], rows: Iterable[Sequence[object]], noun: str) -> None:
-        """Print aligned columns, with header and count unless the legend is off; the last one runs free."""
+        """Print aligned columns, with a header and a row count unless the legend is off."""
         from tabulate import simple_separated_format, tabulate  # most verbs print no table
 
         lines = [[cell(value) for value in row] for row in rows]
         if wants_colours(sys.stdout):
             header = [click.style(title, bold=True) for title in header]
             lines = [[_coloured(value) for value in line] for line in lines]
-        # The header goes in as a row: tabulate would widen each column of a real header by two spaces.
+        # Pass the header as a row: tabulate would widen each column of a real header by two spaces.
         shown = [list(header), *lines] if self.has_legend else lines
         if shown:
             _write(tabulate(shown, tablefmt=simple_separated_format(" "), disable_numparse=True))
@@ -88,25 +88,26 @@ class Output:
             sys.stdout.flush()
 
     def note(self, text: str) -> None:
-        """Tell people something that no program needs; silenced by --quiet."""
+        """Print a message for the user on standard error, unless --quiet was given."""
         if text and not self.is_quiet:
             _write(clean(text), sys.stderr)
 
     def progress(self, text: str) -> None:
-        """Tell what is being waited for: on a terminal, or when asked to."""
+        """Print a progress message, if standard error is a terminal or verbose output is on."""
         if self.is_verbose or sys.stderr.isatty():
             self.note(text)
 
 
 def error(text: str) -> None:
-    """Print the one line that explains a failure."""
+    """Print an error message as a single line on standard error."""
     _write(f"synodctl: {clean(text)}", sys.stderr)
 
 
 def finish() -> bool:
-    """Hand on what is still buffered; return whether it was written.
+    """Flush standard output, and return whether that succeeded.
 
-    When it was not, it is thrown away, or the interpreter would complain about it at its end.
+    After a failure the buffered data is discarded. Otherwise the interpreter would report the error again
+    when it exits.
     """
     try:
         sys.stdout.flush()
@@ -118,7 +119,7 @@ def finish() -> bool:
 
 
 def cell(value: object) -> str:
-    """Turn what an agent sent into text for one cell."""
+    """Format a value from the agent's reply as a table cell."""
     if value is None or value == "" or value == []:
         return NOTHING
     if isinstance(value, bool):
@@ -129,7 +130,7 @@ def cell(value: object) -> str:
 
 
 def clean(text: str) -> str:
-    """Return the text on one line, with escapes for what a terminal might obey."""
+    """Return the text on one line, with unprintable characters escaped so that a terminal ignores them."""
     return "".join(
         character if character.isprintable() else " " if character in "\n\t" else f"\\x{ord(character):02x}"
         for character in text
@@ -137,7 +138,7 @@ def clean(text: str) -> str:
 
 
 def wants_colours(stream: TextIO) -> bool:
-    """Decide as systemd does: SYSTEMD_COLORS, else NO_COLOR, else whether it is a terminal with colours."""
+    """Return whether to use colours. As in systemd, SYSTEMD_COLORS overrides NO_COLOR and the terminal."""
     setting = os.environ.get("SYSTEMD_COLORS")
     if setting is not None:
         return setting.lower() not in _SWITCHED_OFF

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl apply``: installs unit files on this node in one step, if all is as it was when planned.
+"""``synodctl apply``: installs unit files on this node in one step, unless the given plan is stale.
 
-PID 1 reads unit files only when it is told to, so that one reload makes all of them count at once. What goes
-wrong before leaves the old ones in place.
+PID 1 rereads unit files only at a daemon-reload, so a single reload makes all new files take effect
+together. If an earlier step fails, the old files are restored.
 """
 
 import os
@@ -58,7 +58,7 @@ def apply(session: Session, files: tuple[Path, ...], plan_id: str | None) -> Non
 
 
 def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
-    """Name the nodes that have another annotation of a unit than the files give it."""
+    """Return, for each unit, the other nodes whose annotation differs from that in the files."""
     state = found.state
     nodes = {
         one.unit: [name for name, text in sorted(state.rows[one.unit].reports.items())
@@ -70,7 +70,7 @@ def _differing(found: Proposal) -> Mapping[str, Sequence[str]]:
 
 
 def _install(session: Session, files: Mapping[Path, bytes]) -> None:
-    """Replace files and let PID 1 read them; put the old ones back when it definitely does not."""
+    """Replace the files and reload PID 1. Restore the old files if the reload definitely did not happen."""
     old = {path: _read(path) for path in files}
     try:
         for path, data in files.items():
@@ -96,7 +96,7 @@ def _restore(path: Path, data: bytes | None) -> None:
 
 
 def _beside(path: Path) -> Path:
-    """Name a file that systemd does not read."""
+    """Return a temporary name next to the file, which systemd ignores."""
     return path.with_name(f".{path.name}.new")
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Verbs about the cluster and its nodes: each parses its words, asks the agent and prints the answer."""
+"""Verbs for the cluster and its nodes. Each sends a request to the agent and prints the reply."""
 
 from collections.abc import Mapping
 

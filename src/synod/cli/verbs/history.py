@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What ``synodctl why --at`` tells: where a unit was placed at another time, as the log of this node has it.
+"""``synodctl why --at``: reconstructs from this node's log where a unit was placed at an earlier time.
 
-The log's own rules apply its entries again. Readiness travels past the log, so that a unit was placed does
-not say that it was up. The agent is asked for nothing but how far the cluster has agreed.
+The entries are replayed with the normal state machine. Readiness does not go through the log, so the result
+shows where a unit was placed, not whether it was up. The agent is queried only for its applied index.
 """
 
 import re
@@ -31,7 +31,7 @@ _ENTRY = re.compile(r"\d{1,8}", re.ASCII)
 
 
 def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
-    """Answer as the agent answers ``why``, for another time."""
+    """Return the data of the agent's reply to ``why``, as of an earlier time or log entry."""
     paths = Paths.from_environment()
     log = next((path / FILE for path in (paths.log, paths.record) if (path / FILE).exists()), None)
     if log is None:
@@ -55,13 +55,16 @@ def recall(session: Session, unit: UnitName, when: str) -> dict[str, object]:
 
 
 def _since(log: Path, entry: int, word: str = "since ") -> str:
-    """Say when an entry came, in brackets, if that is known."""
+    """Return the time of a log entry in parentheses, or an empty string if the time is unknown."""
     moment = moment_of(log, entry)
     return f" ({word}{show(moment)})" if moment is not None else ""
 
 
 def parse_when(text: str) -> Index | float:
-    """Read the number of an entry, a time, or a span ago such as -15min; raise UsageError."""
+    """Parse an entry number, a time, or a relative time such as -15min.
+
+    Returns a log index, or seconds since the epoch. Raises UsageError if the text is none of these.
+    """
     if _ENTRY.fullmatch(text):
         return Index(int(text))
     if text.startswith("-"):
@@ -78,7 +81,7 @@ def parse_when(text: str) -> Index | float:
 
 
 def _agreed(session: Session) -> int:
-    """Ask how far the cluster has agreed; without an agent the log has to know."""
+    """Return the agent's applied index. Without an agent return 0, so the log's own commit index is used."""
     try:
         applied = an_object(session.inquire("status").data).get("applied_index")
     except SynodError:

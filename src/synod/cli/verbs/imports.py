@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl import``: takes over what another cluster manager was told; asks no agent."""
+"""``synodctl import``: translates the configuration of another cluster manager. It needs no agent."""
 
 from collections.abc import Mapping
 from dataclasses import asdict
@@ -11,7 +11,7 @@ import click
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.importers.cib.load import load_file
 
-if TYPE_CHECKING:  # each way needs a half of the program only
+if TYPE_CHECKING:  # --plan and the translation each import only the modules that they need
     from synod.importers.cib.answer import Answer
     from synod.importers.cib.translate.translation import Translation
 
@@ -50,7 +50,7 @@ def cib(session: Session, file: Path, plans: bool, now: str, target: Path | None
 
 
 def _show(session: Session, found: "Answer") -> None:
-    """Print a plan for people."""
+    """Print Pacemaker's plan as a table."""
     rows = [
         (name, node, role.lower())
         for name, places in found["resources"].items()
@@ -62,7 +62,7 @@ def _show(session: Session, found: "Answer") -> None:
 
 
 def _write(session: Session, file: Path, translation: "Translation", target: Path | None) -> None:
-    """Print what a CIB becomes."""
+    """Print or write the translation of a CIB."""
     dropped = translation.dropped
     data = {"commands": translation.commands, "dropped": [asdict(one) for one in dropped]}
     lines = [_remark(file, one.line, "dropped", one.what, one.hint) for one in dropped]
@@ -101,7 +101,7 @@ def _deliver(
     lines: list[str],
     target: Path | None,
 ) -> None:
-    """Print files and what else there is to say, or write the files and print the rest."""
+    """Print the files, or write them below ``target``; then print the commands and remarks."""
     for path, text in files.items() if target is not None else ():
         place = (target or Path()) / path
         place.parent.mkdir(parents=True, exist_ok=True)

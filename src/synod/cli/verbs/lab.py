@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl lab``: throw-away clusters of real systemd nodes; parses and calls synod.lab.cluster."""
+"""``synodctl lab``: the command line of synod.lab.cluster, which runs test clusters in containers."""
 
 import os
 import sys
@@ -127,7 +127,7 @@ def _newest_deb() -> Path | None:
 
 
 def _for_each(action: Callable[[str], None], nodes: tuple[str, ...]) -> None:
-    """Do it to all nodes, whatever becomes of the others, and then report the first failure."""
+    """Apply the action to every node, even if it fails for some, and then raise the first error."""
     failure: SynodError | None = None
     for node in nodes:
         try:

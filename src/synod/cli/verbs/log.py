@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl log``: the log in which the cluster's decisions are, as it lies on a disk."""
+"""``synodctl log``: inspects the log files on disk."""
 
 from dataclasses import asdict
 from pathlib import Path

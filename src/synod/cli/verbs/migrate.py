@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl log migrate``: the way of the log into an etcd, or back."""
+"""``synodctl log migrate``: moves the log to etcd, or back to the nodes."""
 
 import time
 from typing import Final
@@ -11,7 +11,7 @@ from synod.cli.common.options import Session, pass_session, talk_options
 from synod.cli.verbs.unit import an_object
 
 MOVE_SEC: Final = 60.0
-"""How long the nodes may take to meet in the new log."""
+"""How long to wait until this node has a quorum in the new log."""
 POLL_SEC: Final = 0.25
 
 
@@ -36,7 +36,7 @@ def migrate(session: Session) -> None:
 
 
 def _moves(session: Session) -> object:
-    """Return how often the log has moved; None while the agent begins anew or has no majority yet."""
+    """Return the number of migrations so far, or None while the agent restarts or has no quorum."""
     try:
         data = an_object(session.inquire("status").data)
     except SynodError:

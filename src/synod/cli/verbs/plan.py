@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl plan``: what changed unit files would do, tried on a copy of the cluster's state."""
+"""``synodctl plan``: predicts the effect of changed unit files, on a copy of the replicated state."""
 
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
@@ -31,19 +31,19 @@ GRAIN_USEC: Final = 10 * USEC_PER_MSEC
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposal:
-    """Files, and the cluster for which they are meant."""
+    """Proposed unit files, and the state of the cluster against which they are planned."""
 
     state: ClusterState
     here: NodeName
     active: Sequence[UnitName]
-    """Units of the files that run on this node, annotated or not."""
+    """The units of these files that are running on this node, whether annotated or not."""
     files: Mapping[Path, bytes]
-    """Their contents, by their places below the directory of the administrator's unit files."""
+    """The contents of the files, by path relative to /etc/systemd/system."""
     edits: Sequence[Edit]
 
     @property
     def plan_id(self) -> str:
-        """Name these files in this state of the cluster: another name when anything that counts changes."""
+        """A hash of the files and of the state's revision. It changes when either of them changes."""
         found = sha256(f"{self.state.cluster_id} {self.state.revision}\n".encode())
         for path, data in sorted(self.files.items()):
             found.update(f"{path} {sha256(data).hexdigest()}\n".encode())
@@ -51,7 +51,7 @@ class Proposal:
 
 
 def propose(session: Session, files: Sequence[Path]) -> Proposal:
-    """Read files, and ask the agent for the cluster's state."""
+    """Read the files, and query the agent for the replicated state."""
     contents = {place(path): path.read_bytes() for path in files}
     answer = an_object(session.query("state", {"units": list(dict.fromkeys(map(subject, files)))}))
     image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
@@ -89,7 +89,7 @@ def plan(session: Session, files: tuple[Path, ...]) -> int:
 
 
 def _times(session: Session, outcomes: Sequence[Outcome]) -> Mapping[UnitName, Times]:
-    """Ask how long those units take to stop and to start that do both."""
+    """Query the stop and start durations of the units that would restart or move."""
     units = [one.unit for one in outcomes if one.action in (Action.RESTART, Action.MOVE)]
     answer = an_object(session.query("times", {"units": units})) if units else {}
     known = {UnitName(unit): an_object(one) for unit, one in answer.items()}
@@ -112,7 +112,7 @@ def _print(
     found: Sequence[Edit],
     plan_id: str | None,
 ) -> None:
-    """Print what happens to each unit; also to those with which the cluster has nothing to do."""
+    """Print the outcome for each unit, including edited units that are not annotated."""
     known = {one.unit: one for one in outcomes}
     alone = [one.unit for one in found if one.unit not in known]
     left = [Outcome(unit=unit, action=Action.NOTHING, before=(), after=(), reason="it is not annotated")
@@ -138,7 +138,7 @@ def _data(down: Span | None) -> Mapping[str, object] | None:
 
 
 def _words(down: Span | None) -> str:
-    """Say how long a unit is down, rounded up: nobody counts microseconds."""
+    """Format a unit's downtime, rounded up to GRAIN_USEC."""
     if down is None:
         return "unknown"
     span = format_span(Usec(-(-down.usec // GRAIN_USEC) * GRAIN_USEC))
@@ -146,5 +146,5 @@ def _words(down: Span | None) -> str:
 
 
 def _reason(text: str, changed: Sequence[str]) -> str:
-    """Add what is systemd's business: no new setting restarts anything."""
+    """Append the changed systemd settings to the reason. Such a change never causes a restart."""
     return f"{text}; {', '.join(changed)}: in effect from the next start at the latest" if changed else text

@@ -9,7 +9,7 @@ from synod.model.attributes import PROPERTIES, check_property
 
 
 class Property(click.ParamType):
-    """``NAME=VALUE`` for a property of the cluster; becomes (name, value)."""
+    """``NAME=VALUE`` for a property of the cluster, converted to (name, value)."""
 
     name = "property"
 
@@ -31,7 +31,7 @@ class Property(click.ParamType):
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
-        """Offer all that can be said."""
+        """Offer every valid assignment."""
         found = (f"{name}={word}" for name, words in PROPERTIES.items() for word in words)
         return [CompletionItem(text) for text in found if text.startswith(incomplete)]
 

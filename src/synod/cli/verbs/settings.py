@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl cat-config``: the settings of synod.conf(5) as they are in force, and where each comes from."""
+"""``synodctl cat-config``: prints the effective settings of synod.conf(5), and the origin of each."""
 
 import click
 
@@ -32,12 +32,12 @@ def cat_config(session: Session) -> None:
         if row.section != section:
             section = row.section
             session.output.line(f"[{section}]")
-        # systemd.syntax(7) knows comments on lines of their own only; so the output can be a file again.
+        # systemd.syntax(7) allows comments only on separate lines, and the output should be a valid file.
         session.output.line(f"# {loaded.origins.get(row.field, 'default')}")
         session.output.line(f"{row.key}={_text(loaded, row)}")
 
 
 def _text(loaded: LoadedSettings, row: Setting) -> str:
-    """Write a value as one would in the file."""
+    """Format a value in the syntax of synod.conf."""
     value = getattr(loaded.settings, row.field)
     return format_span(Usec(value)) if row.key.endswith("Sec") else str(value)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Verbs about tickets: what units with Ticket= need in order to run."""
+"""Verbs for tickets, the cluster-wide rights that units with Ticket= need in order to run."""
 
 import click
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Verbs about units: each parses its words, asks the agent and hands the answer to the printer."""
+"""Verbs for units. Each sends a request to the agent and prints the reply."""
 
 import contextlib
 import os
@@ -140,7 +140,7 @@ def list_bounds(session: Session) -> None:
 
 
 def span(value: object) -> str:
-    """Write a span of microseconds that the agent gave; there may be no end to it."""
+    """Format a number of microseconds from the agent's reply; None is printed as "never"."""
     if value is None:
         return "never"
     if not isinstance(value, int):
@@ -153,10 +153,10 @@ COMMANDS = (list_units, show, list_bounds, start, stop, restart, move, adopt)
 
 @contextlib.contextmanager
 def local_fallback(output: Output, print_rows: Callable[[Output, Rows], None]) -> Iterator[None]:
-    """If the agent does not answer in this block, print this node's own units, then let the error pass.
+    """If the agent does not answer in this block, print this node's own units and re-raise the error.
 
-    ``print_rows`` gets rows in the shape of list-units, and is not called without any. Nothing is printed
-    as JSON: its members describe the cluster, and scripts rely on their types.
+    ``print_rows`` gets rows in the shape of list-units, and is not called if there are none. Nothing is
+    printed in JSON mode, because the JSON fields describe the cluster, and scripts rely on their types.
     """
     try:
         yield
@@ -184,14 +184,14 @@ def print_units(output: Output, data: object) -> None:
 
 
 def an_object(value: object) -> Mapping[str, object]:
-    """Return a JSON object of an answer; what else an agent sends is not understood."""
+    """Return the value if it is a JSON object; otherwise raise MisunderstoodError."""
     if not isinstance(value, dict):
         raise MisunderstoodError(BAD_REPLY)
     return value
 
 
 def objects(value: object) -> list[Mapping[str, object]]:
-    """Return an array of JSON objects of an answer."""
+    """Return the value if it is an array of JSON objects; otherwise raise MisunderstoodError."""
     if not isinstance(value, list):
         raise MisunderstoodError(BAD_REPLY)
     return [an_object(item) for item in value]

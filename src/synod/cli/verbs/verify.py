@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl verify``: prints what ``synod.config.verify.linter`` finds; asks no agent."""
+"""``synodctl verify``: prints the findings of ``synod.config.verify.linter``. It needs no agent."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -36,7 +36,7 @@ def verify(session: Session, files: tuple[Path, ...]) -> int:
 
 
 def _summary(findings: Sequence[Finding]) -> Iterator[str]:
-    """Write a remark that is true of many units once, or nobody would see the rest."""
+    """Format the findings. Each info code is shown once, with a count, so that it does not hide the rest."""
     counts = Counter(found.code for found in findings if found.severity is Severity.INFO)
     for found in findings:
         if found.code not in counts:
@@ -48,7 +48,7 @@ def _summary(findings: Sequence[Finding]) -> Iterator[str]:
 
 
 def _line(found: Finding) -> str:
-    """Write ``FILE:LINE: severity: code: UNIT: message; hint``, as compilers do, without what is unknown."""
+    """Format a finding as ``FILE:LINE: severity: code: UNIT: message; hint``, omitting unknown parts."""
     place = f"{found.file}:{found.line}: " if found.line else f"{found.file}: " if found.file else ""
     unit = f"{found.unit}: " if found.unit else ""
     hint = f"; {found.hint}" if found.hint else ""

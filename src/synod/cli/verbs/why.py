@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl why``: what the agent says of a unit's place, and what would have to be otherwise.
+"""``synodctl why``: explains a unit's placement, and finds the changes that would alter it.
 
-The latter is found here, on the copy of the state that comes with the answer: it takes many plans, for which
-no heartbeat should have to wait.
+The agent supplies the explanation and a copy of the replicated state. The search for changes runs here,
+because it computes many plans, which would delay the agent's heartbeats.
 """
 
 from base64 import b64decode
@@ -72,7 +72,7 @@ def _data(found: Counterfactual) -> Mapping[str, object]:
 
 
 def _sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
-    """Say where the unit would run, if what, and which commands make it so; empty when that is no news."""
+    """Describe where the unit would run after which changes; empty if there is nothing to suggest."""
     found = least.found
     if found is None:
         more = "" if least.is_proved else ", but the search was incomplete"
@@ -89,7 +89,7 @@ def _sentence(least: Answer, node: str | None, *, is_past: bool) -> str:
 
 
 def _node_row(name: str, node: Mapping[str, object]) -> tuple[object, ...]:
-    """Return a node's score, and where it comes from; of a node that is ruled out, only why."""
+    """Return a node's table row: its score and the reasons for it, or why the node is ruled out."""
     reasons = [
         f"{_score(reason.get('points'))} {reason.get('text')}" for reason in objects(node.get("reasons"))
     ]
