@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The ``[X-Synod]`` sections of a unit's files -> a UnitSpec, or findings that say why there is none.
+"""Parses the ``[X-Synod]`` sections of a unit's files into a UnitSpec and a list of findings.
 
-Decides the grammar of synod-unit(5): case-sensitive keys, lists that grow with each mention and are emptied
-by an empty assignment, numbers where the last mention wins, specifiers. Any error leaves the unit without a
-spec, and so without a grant: half an annotation would start a unit without what it needs. Refuses to know
-whether the units that it names exist.
+The grammar is that of synod-unit(5). Keys are case-sensitive, and specifiers are expanded in lists. Each
+assignment extends a list, and an empty assignment resets it. For a single value the last assignment wins.
+
+Any error leaves the unit without a spec, and therefore without a grant, because a partial annotation could
+start the unit without its dependencies. This module does not check that the named units exist.
 """
 
 import difflib
@@ -42,10 +43,10 @@ OWN_UNITS: Final = (
     "synod.service", "synod.target", "synod-mirror@", "synod-bound@", "synod-await@", "synod-gate@",
     "synod-hold@", "synod-pending@", "synod-drain.", "synod-watchdog.",
 )  # fmt: skip
-"""How the names of Synod's own units begin; synod-address@ is none of them, it is placed like any other."""
+"""The name prefixes of Synod's own units. synod-address@ is not listed: it is placed like any other unit."""
 
 NAME_LENGTH_MAX: Final = UNIT_NAME_LENGTH_MAX - len("synod-pending@.target")
-"""The longest name that still leaves room for the names of a unit's guards and mirrors."""
+"""The longest unit name that still fits into the names of its helper units, such as its gate and mirror."""
 
 UNSTARTABLE: Final = ("scope", "device")
 
@@ -54,22 +55,22 @@ _SHOWN_MAX: Final = 80
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mention:
-    """Where the annotation names something: the value after expansion, and the line that says it."""
+    """A value in an annotation, after the expansion of specifiers, and the line that sets it."""
 
     key: str
     value: str
     file: str
     line: int
     share: Share | None = None
-    """Which instances are meant, and how many."""
+    """Which instances of the named unit are meant, and how many; None for any single instance."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Annotation:
-    """What a unit's [X-Synod] sections amount to.
+    """The combined result of a unit's [X-Synod] sections.
 
-    ``spec`` is None when a finding is an error. ``mentions`` are those in effect: what an empty assignment
-    took back is gone.
+    ``spec`` is None if any finding is an error. ``mentions`` omits values that a later empty assignment
+    reset.
     """
 
     unit: UnitName
@@ -78,7 +79,7 @@ class Annotation:
     findings: tuple[Finding, ...]
     file: str
     line: int
-    """The first [X-Synod] header."""
+    """With ``file``, the position of the first [X-Synod] header."""
 
     def of(self, key: str) -> Iterator[Mention]:
         """Yield the mentions of one key, in order."""
@@ -86,7 +87,7 @@ class Annotation:
 
 
 def is_own_unit(name: str) -> bool:
-    """Return whether the unit is one of Synod's own, which cannot wait for themselves."""
+    """Return whether the unit is part of Synod. Such a unit cannot be gated: it would wait for itself."""
     return name.startswith(OWN_UNITS)
 
 
@@ -96,9 +97,10 @@ def is_type_wide(path: str) -> bool:
 
 
 def parse_annotation(unit: UnitName, files: Sequence[IniFile], host: Host) -> Annotation | None:
-    """Read the annotation of a unit from its fragment and drop-ins, in the order systemd reads them.
+    """Parse a unit's annotation from its fragment and drop-ins, given in the order that systemd uses.
 
-    Returns None when no file has an [X-Synod] section that counts. Never raises on what files say.
+    Returns None if no file has an [X-Synod] section, not counting type-wide drop-ins. Errors in the files
+    are returned as findings, and never raised.
     """
     reader = _Reader(unit=unit, host=host)
     for file in files:
@@ -119,8 +121,8 @@ class _Reader:
 
     def read(self, file: IniFile) -> None:
         line = next((header.line for header in file.headers if header.name == SECTION), 0)
-        # The generator gates a unit whose file names the section beyond what can be read; so it is
-        # annotated.
+        # The generator also gates a unit if the section header is in the unparsable part of a file, so treat
+        # that unit as annotated.
         line = line or (file.problems[-1].line if f"[{SECTION}]" in file.unread else 0)
         if not line or is_type_wide(file.path):
             return
@@ -135,7 +137,7 @@ class _Reader:
                 self.assign(assignment, file.path)
 
     def inherit(self, file: str, line: int) -> None:
-        """Begin with the conditions that hold for all units."""
+        """Start with the Where= conditions from [Defaults], which apply to all units."""
         for condition in self.host.defaults.get("where", ()):
             name = str(condition)
             self.terms.setdefault("Where", {})[name] = condition
@@ -199,7 +201,7 @@ class _Reader:
             names.clear()
 
     def is_of_others(self, mention: Mention) -> bool:
-        """Complain when a unit names itself, or one of Synod's own; return whether it is not itself."""
+        """Report a mention of this unit or of a Synod unit. Return False if the unit names itself."""
         if mention.key not in UNIT_KEYS:
             return True
         said, line = f"{mention.key}={mention.value}", mention.line
@@ -210,7 +212,7 @@ class _Reader:
         return mention.value != self.unit
 
     def extend_terms(self, assignment: Assignment, file: str) -> None:
-        """Add conditions or preferences; of two preferences with the same subject the later one counts."""
+        """Add the terms of an assignment. A later term replaces an earlier term with the same subject."""
         key, parse = assignment.key, TERM_KEYS[assignment.key][1]
         terms, names = self.terms.setdefault(key, {}), self.lists.setdefault(key, {})
         if not assignment.value:
@@ -224,7 +226,7 @@ class _Reader:
                 problem = str(error)
             if problem:
                 self.complain_of_value(file, assignment, word, problem)
-                break  # what follows is most often the rest of it
+                break  # the following words are usually the rest of the bad term
             name = _about(term)
             text = name if isinstance(term, Affinity) else str(term)
             mention = Mention(key=key, value=text, file=file, line=assignment.line)
@@ -254,7 +256,7 @@ class _Reader:
         self.complain("bad-value", file, assignment.line, text)
 
     def unit_problem(self, name: str) -> str:
-        """Return what keeps a word from naming a unit, or an empty string."""
+        """Return why the name is not a usable unit name, or an empty string."""
         if not is_unit_name(name):
             return _unit_name_problem(name)
         if split_name(name).instance == "":
@@ -290,7 +292,7 @@ class _Reader:
         )
 
     def shares(self, mentions: Sequence[Mention]) -> tuple[Share, ...]:
-        """Return what is meant by units of which not any instance will do: one thing, in all keys."""
+        """Return the instance selections, such as ``db.service+2``; report keys that disagree on a unit."""
         found: dict[str, Share] = {}
         for mention in mentions:
             if mention.share is not None and found.setdefault(mention.value, mention.share) != mention.share:
@@ -299,7 +301,7 @@ class _Reader:
         return tuple(found.values())
 
     def spec(self, mentions: Sequence[Mention], shares: tuple[Share, ...]) -> UnitSpec:
-        """Put the fields together; their parsers have let nothing pass that UnitSpec refuses."""
+        """Build the UnitSpec. The parsers have already rejected every value that UnitSpec refuses."""
         fields: dict[str, Any] = {**self.host.defaults, "shares": shares}
         for key, name in LIST_KEYS.items():
             fields[name] = tuple(mention.value for mention in mentions if mention.key == key)
@@ -309,7 +311,7 @@ class _Reader:
         return UnitSpec(unit=self.unit, **fields)
 
     def implicit_after(self) -> list[Mention]:
-        """Targets come after what they pull in, as systemd orders them, unless they say Before=."""
+        """Order a target after the units that it pulls in, as systemd does, unless an order is given."""
         ordered = {**self.lists.get("Before", {}), **self.lists.get("After", {})}
         pulled = [m for key in PULLING for m in self.lists.get(key, {}).values()]
         implied = {m.value: Mention(key="After", value=m.value, file=m.file, line=m.line) for m in pulled}
@@ -329,7 +331,7 @@ def _has_implicit_after(unit: UnitName, files: Sequence[IniFile]) -> bool:
 
 
 def _about(term: Term) -> str:
-    """Return what a term is about, of which there is one."""
+    """Return the subject of a term. A key keeps a single term for each subject."""
     if isinstance(term, Use | Spread):
         return term.attribute
     if isinstance(term, Affinity):

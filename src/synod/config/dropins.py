@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which files make up a unit: fragment, drop-ins, aliases and masks, as systemd.unit(5) looks for them.
+"""Finds a unit's fragment, drop-ins, aliases and masks, by the rules of systemd.unit(5).
 
-Decides precedence: the first directory that has a name wins, drop-ins are sorted by file name whatever their
-directory, a symlink to /dev/null or an empty file masks. Refuses to open any of the files. Held equal to
-systemd by a test that asks systemd-analyze verify in which order it reads.
+The first directory that contains a name wins. Drop-ins are sorted by file name, regardless of their
+directory. A symlink to /dev/null or an empty file masks a unit. This module opens none of the files. A test
+compares the resulting order with that of systemd-analyze verify.
 """
 
 import os
@@ -36,29 +36,29 @@ class UnitFiles:
     fragment: Path | None
     dropins: tuple[Path, ...]
     names: tuple[str, ...]
-    """The name itself first, then its aliases in order of their names."""
+    """The unit's own name, followed by its aliases in sorted order."""
     is_masked: bool
 
 
 @dataclass(slots=True)
 class UnitIndex:
-    """What the unit directories hold; built once by ``scan`` and then only asked."""
+    """An index of the unit directories. ``scan`` builds it, and it is not modified afterwards."""
 
     root: Path
     directories: tuple[Path, ...]
     fragments: dict[str, Path | None] = field(default_factory=dict)
     """Name -> file, or None for a mask."""
     aliases: dict[str, str] = field(default_factory=dict)
-    """Name -> the unit that it is another name of, one hop."""
+    """Alias -> the name that its symlink points to, which may be another alias."""
     dropin_files: dict[tuple[Path, str], tuple[str, ...]] = field(default_factory=dict)
     """(directory, unit name or type) -> names of the ``.conf`` files in its ``.d`` directory."""
     pulled_in: dict[str, list[tuple[str, str]]] = field(default_factory=dict)
-    """Unit -> ("Wants" or "Requires", other unit) for the symlinks in its directory of that kind."""
+    """Unit -> ("Wants" or "Requires", other unit) for each symlink in its .wants or .requires directory."""
     unread: list[Path] = field(default_factory=list)
-    """Files and directories of drop-ins that systemd passes over because of their names."""
+    """Files and drop-in directories that systemd ignores because of their names."""
 
     def resolve(self, name: str) -> str:
-        """Return the unit that a name stands for: itself, unless it is an alias."""
+        """Follow aliases, and return the unit's own name."""
         for _ in range(_HOPS_MAX):
             target = self.aliases.get(name)
             if target is None:
@@ -89,9 +89,9 @@ class UnitIndex:
         )
 
     def unit_names(self) -> tuple[str, ...]:
-        """Return every unit for which there is a file or a drop-in, sorted: no aliases, prefixes or types.
+        """Return the sorted names of all units that have a file or drop-in; no aliases, prefixes or types.
 
-        Templates are included; of their instances those that a file, a drop-in or a symlink names.
+        Templates are included. An instance is included if a file, a drop-in or a symlink names it.
         """
         names = dict.fromkeys(self.fragments)
         dropin_stems_seen = (stem for _, stem in self.dropin_files)
@@ -126,7 +126,7 @@ class UnitIndex:
 
 
 def scan(root: Path) -> UnitIndex:
-    """Look through the unit directories below a root; those that are missing or unreadable are left out."""
+    """Index the unit directories below a root, skipping those that are missing or unreadable."""
     root = root.absolute()
     directories = tuple(root / name for name in SEARCH_PATH)
     index = UnitIndex(root, directories)
@@ -161,7 +161,8 @@ def dropin_stems(name: str) -> Iterator[str]:
     parts = split_name(name)
     prefix = parts.prefix
     cut = prefix.rfind("-")
-    if cut == len(prefix) - 1 and cut > 0:  # one trailing dash is that of a prefix: look further left
+    # a trailing dash marks a prefix name, so cut at the dash before it
+    if cut == len(prefix) - 1 and cut > 0:
         cut = prefix.rfind("-", 0, cut)
     if cut > 0:
         at = "" if parts.instance is None or _is_template(name) else f"@{parts.instance}"
@@ -175,7 +176,7 @@ def is_prefix_name(name: str) -> bool:
 
 
 def is_dev_null(path: Path, root: Path) -> bool:
-    """Return whether a symlink leads to /dev/null, which is that of the host and of the root alike."""
+    """Return whether the path is a symlink to /dev/null, on the host or below ``root``."""
     try:
         target = os.fspath(path.readlink())
     except OSError:
@@ -184,7 +185,7 @@ def is_dev_null(path: Path, root: Path) -> bool:
 
 
 def _add_fragment(index: UnitIndex, directory: Path, name: str) -> None:
-    """Enter one directory entry, unless a directory of higher precedence has that name."""
+    """Index a directory entry, unless a directory of higher precedence has that name."""
     if name in index.fragments or name in index.aliases:
         return
     path = directory / name
@@ -210,7 +211,7 @@ def _add_fragment(index: UnitIndex, directory: Path, name: str) -> None:
 
 
 def follow(root: Path, path: Path) -> Path:
-    """Resolve the symlinks that end a path the way the system below ``root`` would."""
+    """Follow symlinks in the last component of a path, as a system booted from ``root`` would."""
     for _ in range(_HOPS_MAX):
         target = _inside(root, path)
         if target is None:
@@ -220,7 +221,7 @@ def follow(root: Path, path: Path) -> Path:
 
 
 def _inside(root: Path, link: Path) -> Path | None:
-    """Follow one symlink as the system below ``root`` would, without following what it leads to."""
+    """Follow a single symlink, as a system booted from ``root`` would; None if it is not a symlink."""
     try:
         target = os.fspath(link.readlink())
     except OSError:
@@ -230,7 +231,7 @@ def _inside(root: Path, link: Path) -> Path | None:
 
 
 def _may_alias(name: str, target: str) -> bool:
-    """Return whether systemd would take ``name`` as another name of ``target``."""
+    """Return whether systemd would accept ``name`` as an alias of ``target``."""
     if not is_unit_name(target):
         return False
     one, other = split_name(name), split_name(target)
@@ -258,7 +259,7 @@ def _is_dropin(entry: os.DirEntry[str]) -> bool:
 
 
 def _template_of(name: str) -> str | None:
-    """Return ``a@.service`` for ``a@i.service``, None for what is no instance."""
+    """Return ``a@.service`` for ``a@i.service``, or None if the name is not an instance."""
     parts = split_name(name)
     return f"{parts.prefix}@.{parts.suffix}" if parts.instance else None
 

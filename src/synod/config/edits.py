@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units as they would be with other files in the place of those that are installed.
+"""Computes how units would change if the given files replaced the installed files.
 
-Decides which units a file belongs to: a unit file to the unit of its name, a drop-in to that of its
-directory, and either to all known instances of a template and units with a prefix.
+A unit file applies to the unit of the same name, and a drop-in to the unit that its directory names. A file
+for a template or a prefix applies to all known units that match it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,20 +20,19 @@ from synod.model.spec import UnitSpec
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Edit:
-    """What files make of a unit; ``spec`` is None without an annotation."""
+    """The effect of the new files on a unit. ``spec`` is None if the unit would have no annotation."""
 
     unit: UnitName
     spec: UnitSpec | None
     was_annotated: bool
     keys: tuple[str, ...]
-    """Keys outside of [X-Synod] that change, as ``[Service] ExecStart=``."""
+    """The changed keys outside of [X-Synod], in the form ``[Service] ExecStart=``."""
 
 
 def subject(path: Path) -> str:
-    """Return the name that a file is for: of a unit, a template, or a prefix.
+    """Return the name of the unit, template or prefix to which a file applies.
 
-    Raises:
-        UsageError: there is no such file, or its name says that it is neither a unit nor a drop-in.
+    Raises UsageError if the file does not exist, or is named like neither a unit file nor a drop-in.
     """
     is_dropin = path.suffix == ".conf" and path.absolute().parent.suffix == ".d"
     name = path.absolute().parent.name.removesuffix(".d") if is_dropin else path.name
@@ -45,15 +44,15 @@ def subject(path: Path) -> str:
 
 
 def place(path: Path) -> Path:
-    """Return where a file belongs below the directory of the administrator's unit files."""
+    """Return the path at which the file is installed, relative to /etc/systemd/system."""
     name = subject(path)
     return Path(path.name) if path.name == name else Path(f"{name}.d", path.name)
 
 
 def edits(root: Path, files: Sequence[Path], known: Iterable[UnitName], host: Host) -> list[Edit]:
-    """Read the units that files are for, with and without them; ``known`` are those of the cluster.
+    """Compare each affected unit with and without the files. ``known`` lists the cluster's units.
 
-    Raises UsageError as subject() does, and ConfigError for an annotation with an error.
+    Raises UsageError as subject() does, and ConfigError if a resulting annotation has an error.
     """
     index, subjects = scan(root), {path: subject(path) for path in files}
     names = [UnitName(name) for name in subjects.values() if not is_prefix_name(name)]

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""/etc/synod/fence.d/NAME.fence -> which device switches which node off, by what agent (synod.fence(5)).
+"""Parses the fence devices in /etc/synod/fence.d/NAME.fence (synod.fence(5)). It runs no fence agent.
 
-Decides what a device's file may say. A file with a mistake gives no device at all: half of its settings
-could fence the wrong outlet. It does not take the other devices along. Refuses to run anything, and to guess
-when two devices name one node: of two power supplies, one switched off proves nothing.
+A file with an error defines no device, because incomplete settings could switch off the wrong outlet. Other
+files are not affected. It is an error if two devices name the same node: the node could have two power
+supplies, and switching off only one of them proves nothing.
 """
 
 import os
@@ -26,10 +26,10 @@ DIRECTORY: Final = "etc/synod/fence.d"
 SUFFIX: Final = ".fence"
 TIMEOUT_DEFAULT: Final = Usec(20 * USEC_PER_SEC)
 OPTIONS_BYTES_MAX: Final = 16384
-"""An agent reads its options from a pipe or a file; no agent has this many."""
+"""A fence agent reads its options from a pipe or a file. No real agent needs this many bytes."""
 
 RESERVED: Final = ("action", "port", "plug", "nodename")
-"""Options that are set for each request."""
+"""Options that Synod sets for each request, and that a file must not set."""
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 _AGENT: Final = re.compile(r"fence_[A-Za-z0-9_]{1,64}|/[^\0]{1,255}")
@@ -38,7 +38,7 @@ _PATTERN: Final = re.compile(r"[A-Za-z0-9?*\[\]!-]{1,100}")
 
 
 class FenceAction(StrEnum):
-    """What becomes of a node that is fenced."""
+    """The action that fences a node."""
 
     OFF = "off"
     REBOOT = "reboot"
@@ -46,7 +46,7 @@ class FenceAction(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FenceDevice:
-    """One file, read and checked."""
+    """A fence device, as defined by a valid file."""
 
     name: str
     """The file's name without its suffix."""
@@ -54,39 +54,38 @@ class FenceDevice:
     agent: str
     """Name of a program such as ``fence_ipmilan``, or its absolute path."""
     nodes: tuple[str, ...] = ()
-    """Names and shell patterns."""
+    """The nodes that the device can fence, as names or shell patterns."""
     ports: Mapping[NodeName, str] = field(default_factory=dict)
-    """What the device calls a node, where that is not its name."""
+    """The device's port for each node whose port differs from its name."""
     timeout_usec: Usec = TIMEOUT_DEFAULT
-    """For switching off and for the proof, together."""
+    """The total time for switching the node off and verifying its state."""
     action: FenceAction = FenceAction.OFF
     is_verified: bool = True
     """Whether the device must also report the node as off."""
     options: tuple[tuple[str, str], ...] = field(default=(), repr=False)
-    """For the agent; passwords among them."""
+    """The options for the fence agent. They may include passwords."""
 
     def covers(self, node: NodeName) -> bool:
-        """Return whether the device switches this node off."""
+        """Return whether the device can fence the node."""
         return node in self.ports or any(fnmatchcase(node, pattern) for pattern in self.nodes)
 
     def port(self, node: NodeName) -> str:
-        """Return what the device calls the node."""
+        """Return the device's port for the node; by default that is the node's name."""
         return self.ports.get(node, node)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FenceConfig:
-    """All devices of a root; ``problems`` are files that gave none, ``warnings`` what was passed over."""
+    """All devices below a root. ``problems`` describe rejected files, and ``warnings`` ignored lines."""
 
     devices: tuple[FenceDevice, ...] = ()
     problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
 
     def device_of(self, node: NodeName) -> FenceDevice | None:
-        """Return the device of a node, None when no file names it.
+        """Return the device of a node, or None if no file names the node.
 
-        Raises:
-            ConfigError: more than one file names the node.
+        Raises ConfigError if more than one file names the node.
         """
         found = [device for device in self.devices if device.covers(node)]
         if len(found) > 1:
@@ -96,7 +95,7 @@ class FenceConfig:
 
 
 def load_fence(root: Path = Path("/")) -> FenceConfig:
-    """Read the fence devices below a root; nothing raises, see ``FenceConfig.problems``."""
+    """Read the fence devices below a root. Errors are returned in ``FenceConfig.problems``, not raised."""
     devices: list[FenceDevice] = []
     problems: list[str] = []
     warnings: list[str] = []
@@ -120,10 +119,9 @@ def load_fence(root: Path = Path("/")) -> FenceConfig:
 
 
 def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[str, ...]]:
-    """Read the bytes of one file; return the device and what was passed over.
+    """Parse the contents of a file, and return the device and the warnings about ignored lines.
 
-    Raises:
-        ConfigError: with FILE:LINE and the reason.
+    Raises ConfigError, with the position and the reason, if the file is invalid.
     """
     if _NAME.fullmatch(path.stem) is None:
         raise ConfigError(f"{path}: '{path.stem}' is not a valid device name; use letters, digits and '-'")
@@ -131,7 +129,7 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[str, ...]]
     draft = _Draft(path)
     warnings: list[str] = []
     for problem in file.problems:
-        # The message shows the line, which may be a secret.
+        # The parser's message quotes the line, which may contain a secret.
         message = "expected OPTION=VALUE" if problem.section == "Options" else problem.message
         raise ConfigError(f"{path}:{problem.line}: {message}")
     for assignment in file.assignments:
@@ -144,7 +142,7 @@ def parse_device(path: Path, data: bytes) -> tuple[FenceDevice, tuple[str, ...]]
 
 
 class _Draft:
-    """A device while its file is read."""
+    """Collects a device's settings while its file is parsed."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -157,7 +155,7 @@ class _Draft:
         self._options: dict[str, str] = {}
 
     def setting(self, assignment: Assignment) -> bool:
-        """Take a line of [Device]; return whether there is such a setting."""
+        """Apply a line of [Device]; return False if the key is unknown."""
         value = assignment.value
         try:
             match assignment.key:
@@ -180,7 +178,7 @@ class _Draft:
         return True
 
     def option(self, assignment: Assignment) -> None:
-        """Take a line of [Options]; of several mentions the last one counts."""
+        """Apply a line of [Options]. The last assignment of a key wins."""
         if _OPTION.fullmatch(assignment.key) is None:
             raise self._mistake(assignment, "the name may contain only letters, digits, '_' and '-'")
         if assignment.key.lower() in RESERVED:
@@ -190,7 +188,7 @@ class _Draft:
         self._options[assignment.key] = assignment.value
 
     def device(self, file: IniFile) -> FenceDevice:
-        """Return the device when nothing is missing."""
+        """Return the device. Raises ConfigError if a setting is missing or the options are too long."""
         if not self._agent:
             raise ConfigError(f"{file.path}: [Device] Agent= is missing; for example Agent=fence_ipmilan")
         if not self._nodes and not self._ports:
@@ -217,7 +215,7 @@ class _Draft:
             self._ports[NodeName(node)] = port
 
     def _mistake(self, assignment: Assignment, reason: str) -> ConfigError:
-        # The value itself may be a secret.
+        # Do not quote the value, which may be a secret.
         place = f"{self._path}:{assignment.line}"
         return ConfigError(f"{place}: [{assignment.section}] {assignment.key[:80]}=: {reason}")
 
@@ -238,7 +236,7 @@ def _read(path: Path) -> tuple[FenceDevice, tuple[str, ...]]:
 
 
 def _opener(path: str, flags: int) -> int:
-    # Without O_NONBLOCK a FIFO of that name would be waited for.
+    # Without O_NONBLOCK, opening a FIFO would block.
     return os.open(path, flags | os.O_NONBLOCK)
 
 

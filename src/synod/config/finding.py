@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One thing that is wrong with a file, where, and what to do: what parsers and ``synodctl verify`` say.
+"""The findings that the parsers and ``synodctl verify`` report: a problem, its position and a hint.
 
-Decides nothing. ``CODES`` is the table of synodctl(1), section "Findings": codes are stable, texts are not.
+``CODES`` corresponds to the section FINDINGS of synod-unit(5). The codes are stable; the texts may change.
 """
 
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from typing import Final
 
 
 class Severity(StrEnum):
-    """How bad it is: an error keeps the unit from being placed, a warning does not, an info is a remark."""
+    """The severity of a finding. Only an error keeps the unit from being placed."""
 
     ERROR = "error"
     WARNING = "warning"
@@ -19,7 +19,7 @@ class Severity(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One line for the user; ``line`` 0 and empty ``file`` or ``unit`` mean that there is none."""
+    """A problem in a file. ``line`` is 0, and ``file`` or ``unit`` is empty, if it does not apply."""
 
     code: str
     severity: Severity
@@ -159,6 +159,6 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
 def finding(
     code: str, message: str, *, file: str = "", line: int = 0, unit: str = "", hint: str = ""
 ) -> Finding:
-    """Make a finding with the severity that ``CODES`` gives; an unlisted code is a KeyError, hence a bug."""
+    """Return a finding with the severity from ``CODES``. An unlisted code is a bug, and raises KeyError."""
     severity = CODES[code][0]
     return Finding(code=code, severity=severity, file=file, line=line, unit=unit, message=message, hint=hint)

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Bytes of a unit or settings file -> sections and assignments with their line numbers.
+"""Parses the bytes of a unit or settings file into sections and assignments with line numbers.
 
-Decides what systemd.syntax(7) leaves to the reader, the way systemd's own parser does (seen with
-systemd-analyze verify on 252): which bytes end a line, when a backslash continues one, that a comment does
-not end a continuation but a blank line does, and that a bad section header, a line that is not UTF-8 or an
-oversized file ends the reading of that file. Refuses to know what sections and keys mean. Total: any bytes
-give a result, never an exception.
+Where systemd.syntax(7) is not specific, this module follows systemd's own parser, as observed with
+systemd-analyze verify on version 252. That covers which bytes end a line, and when a backslash continues a
+line. A blank line ends a continuation, but a comment does not. A bad section header, a line that is not
+UTF-8 or an oversized file ends the parsing of that file.
+
+Sections and keys are not interpreted. Any input gives a result; the parser never raises an exception.
 """
 
 from collections.abc import Iterator
@@ -13,13 +14,13 @@ from dataclasses import dataclass
 from typing import Final
 
 FILE_BYTES_MAX: Final = 1 << 20
-"""systemd's own limit for one line; no file that a person wrote comes near it."""
+"""The same number as systemd's limit for a single line. No handwritten file comes near it."""
 
 BLANKS: Final = " \t\n\r"
-"""What systemd strips around lines, keys and values; Python's strip() would take more."""
+"""The characters that systemd strips from lines, keys and values. Python's strip() removes more."""
 
 COMMENTS: Final = "#;"
-"""What a line begins with that says nothing."""
+"""The characters that begin a comment line."""
 
 _COMMENT_BYTES: Final = tuple(sign.encode() for sign in COMMENTS)
 _EOL_BYTES: Final = b"\n\r\0"
@@ -30,7 +31,7 @@ _UNSAFE: Final = frozenset("\"'\\\x7f") | frozenset(map(chr, range(0x20)))
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Assignment:
-    """``key=value`` inside a section; ``line`` is the first of a continued one, counted from 1."""
+    """``key=value`` in a section. ``line`` counts from 1, and is the first line if it is continued."""
 
     section: str
     key: str
@@ -48,7 +49,7 @@ class Header:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """A line that systemd would not accept; after a fatal one nothing of the file is read any more."""
+    """A line that systemd would not accept. After a fatal problem, the rest of the file is not parsed."""
 
     line: int
     section: str
@@ -58,23 +59,23 @@ class Problem:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IniFile:
-    """What one file says, in the order of its lines."""
+    """The parsed contents of a file, in the order of its lines."""
 
     path: str
     headers: tuple[Header, ...] = ()
     assignments: tuple[Assignment, ...] = ()
     problems: tuple[Problem, ...] = ()
     unread: str = ""
-    """The whole text, damaged or not, when reading ended early; else empty."""
+    """The whole text of the file if parsing ended early; otherwise empty."""
 
     @property
     def is_broken(self) -> bool:
-        """Whether reading ended early: systemd refuses such a fragment; a drop-in counts up to there."""
+        """Whether parsing ended early. systemd rejects such a fragment, and uses a drop-in up to there."""
         return any(problem.is_fatal for problem in self.problems)
 
 
 def parse(data: bytes, path: str) -> IniFile:
-    """Read the bytes of a file; ``path`` is only carried along."""
+    """Parse the contents of a file. ``path`` is only copied into the result."""
     if len(data) > FILE_BYTES_MAX:
         problem = Problem(
             line=1, section="", message=f"the file is larger than {FILE_BYTES_MAX} bytes", is_fatal=True
@@ -144,7 +145,7 @@ def logical_lines(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _split(data: bytes) -> list[bytes]:
-    r"""Split into lines: one end is a run of different bytes among ``\n \r \0`` that a ``\0`` closes."""
+    r"""Split into lines. A line ending is a run of distinct bytes from ``\n \r \0``; ``\0`` ends the run."""
     if b"\r" not in data and b"\0" not in data:
         return data.removesuffix(b"\n").split(b"\n")
     lines, start, position = [], 0, 0

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The keys of ``[X-Synod]``: the field of UnitSpec that each of them fills, and how its value is read.
+"""The keys of ``[X-Synod]``, each with the UnitSpec field that it sets and the parser of its value.
 
-A new key is a line here, a field there, and a paragraph of synod-unit(5).
+A new key needs an entry here, a field in UnitSpec, and a paragraph in synod-unit(5).
 """
 
 from collections.abc import Callable
@@ -43,10 +43,10 @@ LIST_KEYS: Final[dict[str, str]] = {
 """Key -> field of UnitSpec, for the keys that take a list of names."""
 
 SHARE_KEYS: Final = ("After", "Requires", "Requisite", "BindsTo", "Wants", "RequiresAny", "AfterAny")
-"""Those in which a unit may stand for some of its instances: ``zone=a/db.service+2``."""
+"""The keys that can select some of a unit's instances, as in ``zone=a/db.service+2``."""
 
 NODE_KEYS: Final = ("Nodes", "AvoidNodes")
-"""Those that name nodes instead of units."""
+"""The keys that name nodes instead of units."""
 
 Term = Condition | Preference | Use | Spread | Affinity
 
@@ -55,12 +55,12 @@ TERM_KEYS: Final[dict[str, tuple[str, Callable[[str], Term]]]] = {
     "Uses": ("uses", parse_use), "Spread": ("spread", parse_spread),
     "PreferWith": ("prefer_with", parse_company), "PreferApart": ("prefer_apart", parse_company),
 }  # fmt: skip
-"""Key -> (field of UnitSpec, parser of one word), for the keys that list more than names."""
+"""Key -> (field of UnitSpec, parser of one word), for the keys that take a list of terms."""
 
 UNIT_KEYS: Final = (
     *(key for key in LIST_KEYS if key not in (*NODE_KEYS, "Ticket")), "PreferWith", "PreferApart",
 )  # fmt: skip
-"""Those that name units."""
+"""The keys that name units."""
 
 SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "Instances": ("instances", parse_instances),
@@ -81,12 +81,12 @@ SCALAR_KEYS: Final[dict[str, tuple[str, Callable[[str], int | str | None]]]] = {
     "MoveMode": ("starts_first", parse_move_mode),
     "OnQuorumLoss": ("stops_without_quorum", parse_quorum_loss),
 }
-"""Key -> (field of UnitSpec, parser), for the keys of which the last mention counts."""
+"""Key -> (field of UnitSpec, parser), for the keys whose last assignment wins."""
 
 KEYS: Final = (*LIST_KEYS, *TERM_KEYS, *SCALAR_KEYS)
 
 SYSTEMD_KEYS: Final = ("JoinsNamespaceOf", "RequiresMountsFor", "WantsMountsFor")
-"""Dependencies of systemd.unit(5) that mean nothing across nodes."""
+"""Dependencies of systemd.unit(5) that are not supported across nodes."""
 HOMES: Final = (
     ("Unit", ("Description", "Documentation", "DefaultDependencies")),
     ("Service", (
@@ -95,7 +95,7 @@ HOMES: Final = (
     )),
     ("Install", ("WantedBy", "RequiredBy", "Also", "Alias")),
 )  # fmt: skip
-"""Keys of systemd's that end up in [X-Synod] when that is put above them."""
+"""systemd's keys, by section, that end up in [X-Synod] when that header is inserted above them."""
 
 PULLING: Final = ("Requires", "BindsTo", "Wants", "Upholds")
-"""Keys whose units a start starts as well; a target comes after them."""
+"""The keys whose units are started together with the unit. A target is ordered after those units."""

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Reads unit files: below a root while nothing runs, or the very files that systemd says it has loaded.
+"""Reads unit files, either by searching below a root or from the paths that systemd reports.
 
-The only reader of unit files in the package. Decides nothing but which files are read; what they say is
-``ini``'s and ``annotation``'s. A file that cannot be read is a finding, never an exception.
+No other module of the package reads unit files. ``ini`` and ``annotation`` interpret their contents. A file
+that cannot be read gives a finding, not an exception.
 """
 
 import os
@@ -30,7 +30,7 @@ class LoadedUnit:
     dropins: tuple[IniFile, ...]
     annotation: Annotation | None
     findings: tuple[Finding, ...] = ()
-    """Files that could not be read; what the annotation says wrongly is in its own findings."""
+    """Findings for files that could not be read. Errors in the annotation are in ``annotation.findings``."""
     pulled_in: tuple[tuple[str, str], ...] = ()
     """("Wants" or "Requires", unit) for the symlinks in its .wants and .requires directories."""
     is_masked: bool = False
@@ -48,23 +48,23 @@ class LoadedUnit:
                     yield file, assignment
 
     def last(self, section: str, *keys: str) -> tuple[IniFile, Assignment] | None:
-        """Return the assignment that decides a setting with a single value, which may have several keys."""
+        """Return the last assignment of any of the keys, which are alternative names of one setting."""
         found = tuple(self.assignments(section, *keys))
         return found[-1] if found else None
 
     def value(self, section: str, key: str) -> str:
-        """Return the value that decides, or an empty string."""
+        """Return the last value assigned to a key, or an empty string."""
         found = self.last(section, key)
         return found[1].value if found else ""
 
     def is_true(self, section: str, key: str) -> bool:
-        """Return whether a boolean is switched on by its deciding assignment."""
+        """Return whether the last value assigned to a key is a true boolean."""
         return parse_boolean(self.value(section, key)) is True
 
     def names(
         self, section: str, key: str, host: Host = _NOWHERE
     ) -> Iterator[tuple[str, IniFile, Assignment]]:
-        """Yield (unit name, file, assignment) for a list of units; bad names are left out, as by systemd."""
+        """Yield (unit name, file, assignment) for a list of units. Like systemd, skip invalid names."""
         for file, assignment in self.assignments(section, key):
             for word in words(assignment.value):
                 try:
@@ -76,7 +76,7 @@ class LoadedUnit:
 
 
 def host_below(root: Path) -> Host:
-    """Return host name and machine id as the files below a root give them; for ``/``, what is in force."""
+    """Return the host name and machine id from the files below a root; for ``/``, the live host name."""
     name = os.uname().nodename if root == Path("/") else _first_line(root / "etc/hostname")
     return Host(host_name=name, machine_id=_first_line(root / "etc/machine-id"))
 
@@ -97,11 +97,8 @@ def parse_unit(
 ) -> LoadedUnit:
     """Read exactly the files that systemd reports: FragmentPath, then DropInPaths in that order.
 
-    ``unit`` is needed for an instance of a template and for a unit without fragment; else the fragment's
-    name is it.
-
-    Raises:
-        ValueError: neither gives a unit name.
+    ``unit`` is required for an instance of a template and for a unit without a fragment. It defaults to the
+    fragment's file name. Raises ValueError if the result is not a valid unit name.
     """
     name = unit or (fragment_path.name if fragment_path else "")
     if not is_unit_name(name):
@@ -135,7 +132,7 @@ def _read(path: Path, root: Path, unit: str, findings: list[Finding]) -> IniFile
         with follow(root, path).open("rb") as file:
             # One byte more than allowed is enough for the parser to refuse the file.
             return parse(file.read(FILE_BYTES_MAX + 1), str(path))
-    except FileNotFoundError:  # a dangling link, or removed meanwhile: systemd passes over it as well
+    except FileNotFoundError:  # a dangling link or a file that was just removed; systemd ignores it too
         return IniFile(path=str(path))
     except OSError as error:
         findings.append(finding("unreadable", str(error.strerror), file=str(path), unit=unit))

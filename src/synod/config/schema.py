@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The settings of synod.conf(5): one row each.
+"""The table of the settings of synod.conf(5), with the name, parser and default of each.
 
-Decides names, notations and defaults; the man page and the shipped file are made from these rows. Refuses to
-know where files are found; that is ``settings``'s.
+A test compares the man page with this table. ``settings`` finds and reads the files.
 """
 
 import re
@@ -31,21 +30,21 @@ Value = str | int | Usec
 
 LOG_LEVELS: Final = ("debug", "info", "notice", "warning", "err")
 DEFAULTS: Final = "Defaults"
-"""The section whose keys are those of annotations."""
+"""The section that sets defaults for the keys of annotations."""
 EMBEDDED: Final = "embedded"
 ETCD: Final = "etcd"
 
 LEASE_MAX: Final = Usec(300 * USEC_PER_SEC)
-"""Three times what systemd allows its generators, and some more."""
+"""A little more than three times the 90 s that systemd allows its generators."""
 
 _TIMING: Final = Timing()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Setting:
-    """One row: ``[section] key=`` and the field of Settings that it sets.
+    """A setting ``[section] key=``, and the field of Settings that it sets.
 
-    Spans are microseconds. An empty assignment brings the default back.
+    Time spans are in microseconds. An empty assignment restores the default.
     """
 
     section: str
@@ -57,12 +56,12 @@ class Setting:
 
     @property
     def default_text(self) -> str:
-        """The default as one would write it in the file."""
+        """The default in the syntax of the file."""
         return format_span(Usec(int(self.default))) if self.key.endswith("Sec") else str(self.default)
 
 
 def _of_units(key: str, default: str | Usec) -> Setting:
-    """Make the row of a default for annotations: its value is the text that an annotation would have."""
+    """Return the row for a key of [Defaults]. Its value is validated but kept as text, except for spans."""
     parse = SCALAR_KEYS[key][1]
 
     def check(text: str) -> Value:
@@ -80,7 +79,7 @@ def _of_units(key: str, default: str | Usec) -> Setting:
 
 
 def _conditions(text: str) -> str:
-    """Read a list of conditions."""
+    """Validate a list of conditions, and return the text unchanged."""
     for word in words(text):
         parse_condition(word)
     return text
@@ -201,7 +200,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What synod.conf(5) amounts to; a field for each row of ``SETTINGS``."""
+    """The effective settings of synod.conf(5), with a field for each row of ``SETTINGS``."""
 
     address: str
     port: int
@@ -229,13 +228,13 @@ class Settings:
     dependency_timeout_usec: Usec
 
     def timing(self) -> Timing:
-        """Return the periods of the log; raise ValueError when they do not go together."""
+        """Return the log's heartbeat and election timing. Raises ValueError if the values do not fit."""
         start = self.election_timeout_usec
         return Timing(heartbeat=self.heartbeat_usec, election_min=start, election_max=Usec(start * 3 // 2))
 
     @property
     def of_units(self) -> dict[str, Any]:
-        """What [Defaults] says of units: field of UnitSpec -> value."""
+        """The settings of [Defaults], as a mapping from field of UnitSpec to value."""
         found: dict[str, Any] = {"where": tuple(map(parse_condition, dict.fromkeys(words(self.where))))}
         for row in SETTINGS:
             if row.section == DEFAULTS and row.key in SCALAR_KEYS:

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.conf and synod.conf.d/ -> one frozen Settings, with the place that each value comes from.
+"""Reads synod.conf and synod.conf.d/ into Settings, and records the origin of each value.
 
-Decides which files count, as systemd's own configuration directories do: the first synod.conf in /etc/synod,
-/run/synod, /usr/local/lib/synod, /usr/lib/synod; then the drop-ins of all four, by file name, where a name
-in an earlier directory hides it in the later ones. Unknown names warn, since a later release may know them;
-a value that cannot be read is an error, since running without it would not be what was asked for.
+The precedence is the same as for systemd's own configuration. The main file is the first synod.conf in
+/etc/synod, /run/synod, /usr/local/lib/synod and /usr/lib/synod. The drop-ins of all four directories follow,
+sorted by file name. A drop-in hides those of the same name in later directories.
+
+An unknown section or key gives a warning, because a later release may define it. An invalid value is an
+error, because ignoring it would run the agent with settings that the administrator did not intend.
 """
 
 from collections.abc import Mapping
@@ -29,21 +31,20 @@ _SECTIONS: Final = tuple(dict.fromkeys(row.section for row in SETTINGS))
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadedSettings:
-    """Settings, where they come from, and what was passed over."""
+    """The settings, their origins, and warnings about ignored lines."""
 
     settings: Settings
     origins: Mapping[str, str]
     """Field -> ``FILE:LINE``; fields at their default are missing."""
     files: tuple[Path, ...]
-    """What was read, lowest precedence first."""
+    """The files that were read, lowest precedence first."""
     warnings: tuple[str, ...]
 
 
 def load_settings(root: Path = Path("/")) -> LoadedSettings:
     """Read the settings below a root.
 
-    Raises:
-        ConfigError: a value or a file cannot be read; the text begins with FILE:LINE.
+    Raises ConfigError if a file cannot be read or a value is invalid. The message begins with the position.
     """
     files = settings_files(root)
     values: dict[str, Value] = {row.field: row.default for row in SETTINGS}
@@ -75,16 +76,15 @@ def load_settings(root: Path = Path("/")) -> LoadedSettings:
 
 
 def load_host(root: Path) -> Host:
-    """Return what a node adds to its annotations, the defaults of its settings included.
+    """Return this node's input to annotations: its host name, its machine id and [Defaults].
 
-    Raises:
-        ConfigError: as load_settings().
+    Raises ConfigError as load_settings() does.
     """
     return replace(host_below(root), defaults=load_settings(root).settings.of_units)
 
 
 def settings_files(root: Path) -> tuple[Path, ...]:
-    """Return the files that count, lowest precedence first; a symlink to /dev/null hides and is left out."""
+    """Return the files to read, lowest precedence first. A symlink to /dev/null masks its name."""
     root = root.absolute()
     directories = [root / name for name in DIRECTORIES]
     main = [directory / FILE_NAME for directory in directories if _is_there(directory / FILE_NAME)][:1]

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Specifiers of systemd.unit(5) in annotation values: those about the unit's name, the host and the machine.
+"""Expands the specifiers of systemd.unit(5) for the unit's name, the host name and the machine id.
 
-Decides nothing about the result: an expansion need not be a unit name. Refuses all others by name, since a
-literal percent sign left in place would silently name another unit.
+Any other specifier is an error, because leaving it in place would silently name a different unit. The caller
+checks that the result is a valid name.
 """
 
 from collections.abc import Mapping
@@ -15,20 +15,20 @@ from synod.base.ids import UnitName
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Host:
-    """What a node adds to the annotations it reads: ``%H``, ``%m`` and the defaults of synod.conf(5).
+    """A node's input to the annotations that it reads: ``%H``, ``%m`` and the defaults of synod.conf(5).
 
-    The texts are empty where nobody can know them.
+    The host name and the machine id are empty if they are unknown.
     """
 
     host_name: str = ""
     machine_id: str = ""
     defaults: Mapping[str, Any] = field(default_factory=dict)
-    """Field of UnitSpec -> value, for annotations that do not say it; conditions are added to theirs."""
+    """Field of UnitSpec -> default value. Default Where= conditions are added to the annotation's own."""
 
 
 @dataclass(frozen=True, slots=True)
 class NameParts:
-    """A unit name taken apart: ``prefix@instance.suffix``; ``instance`` is None for a plain unit."""
+    """The parts of a unit name ``prefix@instance.suffix``. ``instance`` is None for a plain unit."""
 
     prefix: str
     instance: str | None
@@ -36,14 +36,17 @@ class NameParts:
 
 
 def split_name(unit: str) -> NameParts:
-    """Take a valid unit name apart; the instance of a template is the empty string."""
+    """Split a valid unit name into its parts. The instance of a template is the empty string."""
     stem, _, suffix = unit.rpartition(".")
     prefix, at, instance = stem.partition("@")
     return NameParts(prefix, instance if at else None, suffix)
 
 
 def unescape(text: str) -> str:
-    r"""Undo systemd-escape(1): ``-`` is a slash, ``\x2d`` a byte; raise ValueError when it is no text."""
+    r"""Undo systemd-escape(1): ``-`` is a slash, and ``\x2d`` is a byte.
+
+    Raises ValueError if an escape sequence is invalid or the result is not UTF-8.
+    """
     out, position = bytearray(), 0
     while position < len(text):
         character = text[position]

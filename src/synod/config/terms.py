@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Notations of placement: scores, counts, conditions on and preferences for attributes of nodes.
+"""Parsers for the values of [X-Synod]: scores, counts, policies, conditions and preferences.
 
-Decides how they are written: text in, value out, else ValueError with one sentence for the user. Refuses to
-know keys. Source: synod-unit(5).
+Each parser takes text and returns a value, or raises ValueError with a message for the user. keys.py maps
+the keys to these parsers. Source: synod-unit(5).
 """
 
 import re
@@ -21,7 +21,7 @@ _INFINITE: Final = {"INFINITY": INFINITY, "+INFINITY": INFINITY, "-INFINITY": -I
 
 
 def parse_score(text: str) -> int:
-    """Read an integer within +-1000000, or INFINITY with or without a sign, which is the end."""
+    """Parse an integer from -1000000 to 1000000. INFINITY and -INFINITY stand for these limits."""
     if text in _INFINITE:
         return _INFINITE[text]
     if _INTEGER.fullmatch(text) is None or abs(int(text)) > INFINITY:
@@ -30,7 +30,7 @@ def parse_score(text: str) -> int:
 
 
 def parse_stickiness(text: str) -> int:
-    """Read a score that is not negative."""
+    """Parse a score that is not negative."""
     score = parse_score(text)
     if score < 0:
         raise ValueError("the score must not be negative; write 0 or more")
@@ -38,7 +38,7 @@ def parse_stickiness(text: str) -> int:
 
 
 def parse_instances(text: str) -> int | None:
-    """Read a number of instances; None for ``all``."""
+    """Parse a number of instances; return None for ``all``."""
     if text == "all":
         return None
     if not _is_count(text, len(str(INSTANCES_MAX))) or not 1 <= int(text) <= INSTANCES_MAX:
@@ -47,35 +47,35 @@ def parse_instances(text: str) -> int | None:
 
 
 def parse_failure_limit(text: str) -> int:
-    """Read a number of failures."""
+    """Parse FailureLimit=."""
     if not _is_count(text, len(str(FAILURE_LIMIT_MAX))) or int(text) > FAILURE_LIMIT_MAX:
         raise ValueError(f"write a number from 0 to {FAILURE_LIMIT_MAX}")
     return int(text)
 
 
 def parse_rogue_copy(text: str) -> bool:
-    """Read whether a copy without a grant is stopped, or only alarmed."""
+    """Parse RogueCopy=; return True if a rogue instance is stopped, False if it only raises an alarm."""
     if text not in ("stop", "alarm"):
         raise ValueError("write stop or alarm")
     return text == "stop"
 
 
 def parse_loss_policy(text: str) -> bool:
-    """Read whether a unit is stopped when its ticket is revoked, or runs on."""
+    """Parse LossPolicy=; return True if the unit is stopped when its ticket is revoked."""
     if text not in ("stop", "freeze"):
         raise ValueError("write stop or freeze")
     return text == "stop"
 
 
 def parse_stop_failure(text: str) -> bool:
-    """Read whether a node is reset on which a unit cannot be stopped."""
+    """Parse OnStopFailure=; return True if a node that cannot stop the unit is reset."""
     if text not in ("block", "fence"):
         raise ValueError("write block or fence")
     return text == "fence"
 
 
 def parse_node_shutdown(text: str) -> int | None:
-    """Read how long a unit waits for a node that is shut down, in microseconds; None for ever."""
+    """Parse OnNodeShutdown=; return the microseconds that the unit waits for its node, None for no limit."""
     word, colon, span = text.partition(":")
     if word not in ("move", "wait") or (colon and word == "move"):
         raise ValueError("write move, wait, or wait with a time, as in wait:10min")
@@ -85,35 +85,35 @@ def parse_node_shutdown(text: str) -> int | None:
 
 
 def parse_move_mode(text: str) -> bool:
-    """Read whether a planned move starts a unit before it stops it."""
+    """Parse MoveMode=; return True if a planned move starts the new instance before it stops the old."""
     if text not in ("stop-first", "start-first"):
         raise ValueError("write stop-first or start-first")
     return text == "start-first"
 
 
 def parse_quorum_loss(text: str) -> bool:
-    """Read whether a unit is stopped on a node without the quorum, or runs on where it may."""
+    """Parse OnQuorumLoss=; return True if the unit is stopped on a node that has lost the quorum."""
     if text not in ("freeze", "stop"):
         raise ValueError("write freeze or stop")
     return text == "stop"
 
 
 def parse_reaction(text: str) -> Reaction:
-    """Read what is done about a unit that has failed."""
+    """Parse OnUnitFailure=."""
     if text not in list(Reaction):
         raise ValueError(f"write {', '.join(list(Reaction)[:-1])} or {list(Reaction)[-1]}")
     return Reaction(text)
 
 
 def ticket_problem(name: str) -> str:
-    """Return what keeps a word from naming a ticket, or an empty string."""
+    """Return why the name is not a valid ticket name, or an empty string."""
     is_valid = is_ticket_name(name)
     problem = f"'{name[:_SHOWN_MAX]}' is not a ticket name (up to 63 letters, digits and _.:-)"
     return "" if is_valid else problem
 
 
 def split_share(text: str) -> tuple[str, str, str]:
-    """Split ``SELECTOR/UNIT+N`` into its parts, of which the first and the last may be missing."""
+    """Split ``SELECTOR/UNIT+N`` into its three parts. The selector and the count may be empty."""
     selector, slash, rest = text.rpartition("/")
     unit, plus, count = rest.partition("+")
     if (slash and not selector) or (plus and not count):
@@ -122,7 +122,7 @@ def split_share(text: str) -> tuple[str, str, str]:
 
 
 def parse_share(selector: str, unit: UnitName, count: str) -> Share | None:
-    """Read which instances of a unit are meant, and how many; None for any one."""
+    """Parse which instances of a unit are meant, and how many; return None for any single instance."""
     number = parse_instances(count) if count else 1
     if number is None:
         raise ValueError(f"write a number from 1 to {INSTANCES_MAX} after the plus sign")
@@ -136,7 +136,7 @@ def parse_share(selector: str, unit: UnitName, count: str) -> Share | None:
 
 
 def parse_yes_no(text: str) -> bool:
-    """Read a boolean."""
+    """Parse a boolean."""
     value = parse_boolean(text)
     if value is None:
         raise ValueError("write yes or no")
@@ -144,7 +144,7 @@ def parse_yes_no(text: str) -> bool:
 
 
 def parse_preference(text: str) -> Preference:
-    """Read ``NODE:SCORE``, ``CONDITION:SCORE`` or ``@ATTRIBUTE:SCORE``."""
+    """Parse ``NODE:SCORE``, ``CONDITION:SCORE`` or ``@ATTRIBUTE:SCORE``."""
     term, colon, score = text.rpartition(":")
     if not colon:
         raise ValueError("write NODE:SCORE, ATTRIBUTE=VALUE:SCORE or @ATTRIBUTE:SCORE")
@@ -161,7 +161,7 @@ def parse_preference(text: str) -> Preference:
 
 
 def parse_use(text: str) -> Use:
-    """Read ``ATTRIBUTE:NUMBER``."""
+    """Parse ``ATTRIBUTE:NUMBER``."""
     attribute, _, amount = text.partition(":")
     if not _is_count(amount, len(str(AMOUNT_MAX))):
         raise ValueError("write ATTRIBUTE:NUMBER, a whole number without a unit")
@@ -169,7 +169,7 @@ def parse_use(text: str) -> Use:
 
 
 def parse_spread(text: str) -> Spread:
-    """Read ``ATTRIBUTE`` or ``ATTRIBUTE:NUMBER``."""
+    """Parse ``ATTRIBUTE`` or ``ATTRIBUTE:NUMBER``."""
     attribute, colon, most = text.partition(":")
     if colon and not (_is_count(most, len(str(MOST_MAX))) and int(most)):
         raise ValueError(f"write ATTRIBUTE, or ATTRIBUTE:NUMBER with a number from 1 to {MOST_MAX}")
@@ -177,7 +177,7 @@ def parse_spread(text: str) -> Spread:
 
 
 def parse_company(text: str) -> Affinity:
-    """Read ``UNIT:SCORE``; whether that is the name of a unit is not looked at."""
+    """Parse ``UNIT:SCORE``. The caller validates the unit name."""
     unit, colon, score = text.rpartition(":")
     if not colon or not _is_count(score, len(str(INFINITY - 1))) or not int(score):
         raise ValueError(f"write UNIT:SCORE with a score from 1 to {INFINITY - 1}")
@@ -185,12 +185,12 @@ def parse_company(text: str) -> Affinity:
 
 
 def _is_count(text: str, digits: int) -> bool:
-    """Return whether the text is a number; isdecimal() alone would take digits of other scripts."""
+    """Return whether the text is a number of at most ``digits`` digits. Only ASCII digits are accepted."""
     return text.isascii() and text.isdecimal() and len(text) <= digits
 
 
 def parse_condition(text: str) -> Condition:
-    """Read ``ATTRIBUTE=VALUE``, or the same with ``!=``, ``<``, ``<=``, ``>`` or ``>=``."""
+    """Parse ``ATTRIBUTE=VALUE``, or the same with ``!=``, ``<``, ``<=``, ``>`` or ``>=``."""
     match = _CONDITION.fullmatch(text)
     if match is None:
         raise ValueError("write ATTRIBUTE=VALUE, or compare with != < <= > >=")

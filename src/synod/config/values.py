@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Parsers of single values: text in, value out, ValueError with one sentence for the user otherwise.
+"""Parsers for the simple values that annotations and synod.conf(5) share, in systemd's syntax.
 
-Decides the notations that unit annotations and synod.conf(5) share, all of them systemd's own. Refuses to
-know keys.
+Each parser takes text and returns a value, or raises ValueError with a message for the user.
 """
 
 import ipaddress
@@ -14,7 +13,7 @@ from urllib.parse import urlsplit
 from synod.base.usec import Usec, format_span, parse_span
 
 TIMEOUT_MAX: Final = parse_span("1w")
-"""Longer waits are typing errors; the number also fits every encoding with room to spare."""
+"""A longer timeout is taken for a typing error. This value also fits easily into every encoding."""
 
 _TRUE: Final = ("1", "yes", "y", "true", "t", "on")
 _FALSE: Final = ("0", "no", "n", "false", "f", "off")
@@ -23,7 +22,7 @@ _PREFIX: Final = re.compile(r"(/[A-Za-z0-9._-]+)+")
 
 
 def words(value: str) -> list[str]:
-    """Split a list as systemd does, at blanks only: other white space of Unicode belongs to a (bad) name."""
+    """Split a list at spaces and tabs, as systemd does. Other Unicode white space stays in the word."""
     return [word for word in value.replace("\t", " ").split(" ") if word]
 
 
@@ -34,7 +33,7 @@ def parse_boolean(text: str) -> bool | None:
 
 
 def parse_timeout(text: str) -> Usec:
-    """Read a positive time span of at most a week; it is finite because everything that waits must end."""
+    """Parse a positive time span of at most a week. Infinity is refused, because every wait must end."""
     span = parse_span(text)
     if not 0 < span <= TIMEOUT_MAX:
         raise ValueError(f"write a time span above 0 and up to {format_span(TIMEOUT_MAX)}")
@@ -42,14 +41,14 @@ def parse_timeout(text: str) -> Usec:
 
 
 def parse_port(text: str) -> int:
-    """Read a port number, 1 to 65535."""
+    """Parse a port number from 1 to 65535."""
     if text.isascii() and text.isdecimal() and len(text) <= 5 and 1 <= int(text) <= 65535:
         return int(text)
     raise ValueError(f"'{text[:_SHOWN_MAX]}' is not a port number from 1 to 65535")
 
 
 def parse_address(text: str) -> str:
-    """Read an IPv4 or IPv6 address and return it in its canonical form."""
+    """Parse an IPv4 or IPv6 address, and return its canonical form."""
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:
@@ -57,7 +56,7 @@ def parse_address(text: str) -> str:
 
 
 def parse_urls(text: str) -> str:
-    """Read a list of URLs, either all https:// or all http://, of servers by name or address and port."""
+    """Parse a list of URLs of the form SCHEME://HOST:PORT, either all https or all http."""
     urls = [urlsplit(word) for word in words(text)]
     for url in urls:
         is_place = url.geturl().rstrip("/") == f"{url.scheme}://{url.netloc}" and "@" not in url.netloc
@@ -79,21 +78,21 @@ def _port_of(place: str) -> int:
 
 
 def parse_path(text: str) -> str:
-    """Read the absolute path of a file."""
+    """Parse an absolute path."""
     if text.startswith("/") and text.isprintable():
         return text
     raise ValueError(f"'{text[:_SHOWN_MAX]}' is not an absolute path")
 
 
 def parse_prefix(text: str) -> str:
-    """Read what the names of keys begin with: letters, digits, dots and hyphens between slashes."""
+    """Parse a prefix for etcd keys: letters, digits and ``._-``, in components that begin with a slash."""
     if _PREFIX.fullmatch(text) and len(text) <= _SHOWN_MAX:
         return text
     raise ValueError(f"'{text[:_SHOWN_MAX]}' is not a prefix like /synod")
 
 
 def choice(*words: str) -> Callable[[str], str]:
-    """Return a parser that takes exactly these words."""
+    """Return a parser that accepts only these words."""
 
     def parse(text: str) -> str:
         if text in words:

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Dependencies in [X-Synod] that lead nowhere, that do not wait, or that go round in a circle.
+"""Finds dependencies in [X-Synod] that name unknown units, lack an ordering, or form a cycle.
 
-Refuses to know what other nodes have: a dependency that is not here may well be there, hence a warning.
-Source: systemd.unit(5).
+The linter sees only this node. A unit that is missing here may exist on another node, so that finding is
+only a warning. Source: systemd.unit(5).
 """
 
 from collections.abc import Iterable, Iterator
@@ -26,9 +26,9 @@ PROVIDERS_MAX: Final = 300
 
 
 def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Dependencies that lead nowhere, or that do not wait."""
+    """Report dependencies on unknown units, and requirements without an ordering."""
     ordered = dict.fromkeys(mention.value for mention in annotation.of("After"))
-    # Whether an order in [Unit] is good enough is said where that stands.
+    # Accept an ordering in [Unit] here. local.py reports it if it is not sufficient.
     ordered |= dict.fromkeys(name for name, _, _ in unit.names("Unit", "After", view.host))
     seen: dict[str, Mention] = {}
     for mention in sorted(annotation.mentions, key=lambda mention: mention.line):
@@ -41,7 +41,7 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
 
 
 def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """More providers than PID 1 can load and wait for between two watchdog pings."""
+    """Report a unit with more providers than PID 1 can load and wait for between two watchdog pings."""
     named = list({one.value: one for one in annotation.mentions if one.key in _MIRRORED}.values())
     if len(named) > PROVIDERS_MAX:
         message = f"pulling in {len(named)} units can keep systemd busy for so long that the node is reset"
@@ -50,7 +50,7 @@ def width(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
 
 
 def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]:
-    """A dependency whose other end the cluster does not know, as far as this node can tell."""
+    """Report a dependency on an alias, or on a unit that is not annotated on this node."""
     key, name = mention.key, mention.value
     target = view.index.resolve(name)
     if target != name:
@@ -69,7 +69,7 @@ def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]
 
 
 def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
-    """Units that wait for each other, to start or to be placed: told once, at an annotation that says so."""
+    """Report each ordering or colocation cycle once, at an annotation that is part of it."""
     asked = dict.fromkeys(subjects)
     for word, found in (("after", graph.order(view.units, view.host)), ("with", list(_company(view)))):
         for circle in graph.cycles(found):
@@ -86,7 +86,7 @@ def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
 
 
 def _company(view: View) -> Iterator[graph.Edge]:
-    """Yield who is placed only where another unit has been placed."""
+    """Yield an edge for each ColocateWith=, because the named unit has to be placed first."""
     for name in sorted(view.units):
         annotation = view.annotation(name)
         for mention in annotation.of("ColocateWith") if annotation is not None else ():

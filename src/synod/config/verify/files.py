@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Files whose [X-Synod] section does not count, and files that take away what makes one count."""
+"""Finds annotations that are ignored, and drop-ins that remove the generated gate."""
 
 import difflib
 from collections.abc import Iterator
@@ -21,11 +21,11 @@ _OURS: Final = (
     "Ticket", "LossPolicy", "Influence", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
     "OnQuorumLoss",
 )  # fmt: skip
-"""The keys that systemd has not, in none of the sections where they are looked for."""
+"""The keys of [X-Synod] that systemd does not have in [Unit], [Service] or [Install]."""
 
 
 def section_typos(unit: LoadedUnit) -> Iterator[Finding]:
-    """Sections that were meant to be annotations."""
+    """Report section headers that look like a misspelled [X-Synod]."""
     hint = f"did you mean [{SECTION}]?"
     for file in unit.files:
         typos = [
@@ -53,7 +53,7 @@ def is_section_typo(name: str) -> bool:
 
 
 def misplaced_keys(unit: LoadedUnit) -> Iterator[Finding]:
-    """Keys that only annotations have, in sections of systemd's."""
+    """Report keys of [X-Synod] that appear in one of systemd's sections."""
     for file in unit.files:
         for found in file.assignments:
             if found.section in ("Unit", "Service", "Install") and found.key in _OURS:
@@ -65,7 +65,7 @@ def misplaced_keys(unit: LoadedUnit) -> Iterator[Finding]:
 
 
 def gate_removed(unit: LoadedUnit) -> Iterator[Finding]:
-    """Drop-ins that take the place of the generated one, or undo it."""
+    """Report drop-ins that replace the generated drop-in or reset its conditions."""
     for file in unit.dropins:
         path = Path(file.path)
         if path.name == DROPIN and "run" not in path.parts[-5:-4]:
@@ -85,7 +85,7 @@ def gate_removed(unit: LoadedUnit) -> Iterator[Finding]:
 
 
 def type_wide(index: UnitIndex) -> Iterator[Finding]:
-    """Drop-ins for all units of a type: no unit is annotated by them, so they are told here."""
+    """Report [X-Synod] in type-wide drop-ins. They annotate no unit, so no other check sees them."""
     for directory, stem in index.dropin_files:
         if is_unit_name(stem):
             continue
@@ -99,7 +99,7 @@ def type_wide(index: UnitIndex) -> Iterator[Finding]:
 
 
 def ignored_files(index: UnitIndex) -> Iterator[Finding]:
-    """Annotations in files that systemd passes over because of their names."""
+    """Report annotations in files that systemd ignores because of their names."""
     for place in index.unread:
         for path in sorted(place.glob("*.conf")) if place.is_dir() else (place,):
             hint = right_name(path)
@@ -113,7 +113,7 @@ def ignored_files(index: UnitIndex) -> Iterator[Finding]:
 
 
 def right_name(path: Path) -> str:
-    """Return the hint how a file was probably meant to be called; empty for one that was put aside."""
+    """Return a hint with the file's probably intended name; empty for a backup or a hidden file."""
     directory, stem = path.parent, path.parent.name.removesuffix(".d")
     if path.name.startswith("."):
         return ""
@@ -125,7 +125,7 @@ def right_name(path: Path) -> str:
 
 
 def _with_type(name: str) -> str:
-    """Return a unit name for one without a type, or with one that is misspelt, but not for a backup."""
+    """Add a missing type suffix, or correct a misspelled suffix. Return an empty string for a backup."""
     stem, dot, suffix = name.rpartition(".")
     if not dot:
         return f"{name}.service" if is_unit_name(f"{name}.service") else ""

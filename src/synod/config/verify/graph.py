@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The orderings between all units in view, local ones and annotated ones, and the circles in them.
+"""Builds the graph of local and annotated orderings between all units, and finds its cycles.
 
-Decides which local orderings matter: those that are written, and the implicit ones of systemd.unit(5),
-systemd.target(5), systemd.service(5) and their like, since a unit of the cluster waits for the agent, which
-waits for the basic system. Reports a circle only when an annotation is part of it: the others are systemd's
-own business, which breaks them. Source for the components: Tarjan, Depth-first search and linear graph
-algorithms, 1972.
+The graph includes the implicit orderings of systemd.unit(5), systemd.target(5), systemd.service(5) and
+related pages, because an annotated unit waits for the agent, which waits for the basic system. A cycle is
+reported only if an annotation is part of it; systemd breaks other cycles itself.
+
+Source for the strongly connected components: Tarjan, Depth-first search and linear graph algorithms, 1972.
 """
 
 from collections import deque
@@ -19,7 +19,7 @@ from synod.config.specifiers import Host, split_name
 from synod.config.values import parse_boolean
 
 ANCHOR: Final = UnitName("synod.target")
-"""Every annotated unit comes after it, and it after the agent."""
+"""Every annotated unit is ordered after this target, and the target is ordered after the agent."""
 
 _IMPLICIT_AFTER: Final[Mapping[str, tuple[str, ...]]] = {
     "service": ("sysinit.target", "basic.target"),
@@ -37,7 +37,7 @@ _IMPLICIT_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Edge:
-    """``later`` is not started before ``earlier`` is up; ``file`` is empty for what systemd adds itself."""
+    """``later`` does not start before ``earlier`` is up. ``file`` is empty for an implicit ordering."""
 
     later: str
     earlier: str
@@ -61,7 +61,7 @@ def order(units: Mapping[UnitName, LoadedUnit], host: Host) -> list[Edge]:
 
 
 def cycles(edges: list[Edge]) -> Iterator[tuple[Edge, ...]]:
-    """Yield a shortest circle through each annotated ordering that is in one, each set of units once."""
+    """Yield a shortest cycle through each annotated edge that is in a cycle, once for each set of units."""
     onward: dict[str, list[Edge]] = {}
     for edge in edges:
         onward.setdefault(edge.later, []).append(edge)
@@ -113,7 +113,7 @@ def _implicit(unit: LoadedUnit, units: Mapping[UnitName, LoadedUnit], host: Host
     later = _names(unit, "Before", host)
     for name in (*pulled, *(other for _, other in unit.pulled_in)):
         other = units.get(UnitName(name))
-        # As systemd: not when either side renounces it, or says the opposite.
+        # As in systemd: not if either unit has DefaultDependencies=no, or the opposite order is given.
         is_opposite = name in later or (other and unit.name in _names(other, "After", host))
         if other and not is_opposite and has_default_dependencies(other):
             yield Edge(later=unit.name, earlier=name)
@@ -126,7 +126,7 @@ def _names(unit: LoadedUnit, key: str, host: Host) -> tuple[str, ...]:
 def has_default_dependencies(unit: LoadedUnit) -> bool:
     """Return whether systemd adds its default dependencies to the unit.
 
-    The generator takes them from annotated sockets and paths: the boot does not wait for those.
+    The generator turns them off for annotated sockets and paths, so that the boot does not wait for these.
     """
     if unit.annotation is not None and split_name(unit.name).suffix in ("socket", "path"):
         return False
@@ -149,7 +149,7 @@ def _mount_target(unit: LoadedUnit, kind: str) -> tuple[str, ...]:
 def _path(
     onward: Mapping[str, list[Edge]], component: Mapping[str, int], start: str, end: str
 ) -> list[Edge]:
-    """Return a shortest way between two units of one component; there is one, and it does not leave it."""
+    """Return a shortest path between two units of the same strongly connected component."""
     came_by: dict[str, Edge] = {}
     queue = deque([start])
     while queue and end not in came_by:
@@ -169,7 +169,7 @@ def _path(
 
 
 def _components(onward: Mapping[str, list[Edge]]) -> dict[str, int]:
-    """Return the number of the strongly connected component of every unit; without recursion."""
+    """Map each unit to the number of its strongly connected component, without recursion."""
     index: dict[str, int] = {}
     low: dict[str, int] = {}
     component: dict[str, int] = {}

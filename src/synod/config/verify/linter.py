@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl verify``: what is wrong with the annotations on this machine, without an agent or systemd.
+"""``synodctl verify``: checks the annotations on this machine, without an agent or a running systemd.
 
-Decides which units are looked at; what is wrong with one is decided in ``checks``, by subject, and the
-reasons are in ``finding.CODES``.
+This module selects and loads the units. The other modules of the package contain the checks, by subject.
+``finding.CODES`` lists the possible findings.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -34,7 +34,7 @@ from synod.config.verify.triggers import triggers
 from synod.config.verify.view import View, at_annotation
 
 SAMPLE_INSTANCE: Final = "instance"
-"""Stands for the instances of a template that nothing names."""
+"""The instance name with which a template is checked if none of its instances is named anywhere."""
 
 
 def verify(
@@ -43,10 +43,11 @@ def verify(
     *,
     virtualization: str = "",
 ) -> list[Finding]:
-    """Check all units below a root, or the given unit files and drop-ins in the midst of those.
+    """Check all units below a root, or only the given files in the context of those units.
 
-    With files, findings about others are left out, unless a circle goes through a unit of theirs.
-    ``virtualization`` is what systemd-detect-virt --vm says, empty when unknown. Sorted by file and line.
+    With ``files``, findings about other units are omitted, except for cycles that include a unit of the
+    files. ``virtualization`` is the output of systemd-detect-virt --vm, or empty if unknown. The findings
+    are sorted by file and line.
     """
     host = load_host(root)
     index = scan(root)
@@ -91,14 +92,14 @@ def _load_all(index: UnitIndex, host: Host) -> dict[UnitName, LoadedUnit]:
 
 
 def _instances_named_by(units: Iterable[LoadedUnit], index: UnitIndex) -> Iterator[UnitName]:
-    """Instances that exist because an annotation names them, and a template makes them."""
+    """Yield the instances that an annotation names and whose unit file or template is installed."""
     for name in dict.fromkeys(mention.value for _, mention in _mentions(units)):
         if split_name(name).instance and index.resolve(name) == name and index.find(name).fragment:
             yield UnitName(name)
 
 
 def _mentions(units: Iterable[LoadedUnit]) -> Iterator[tuple[UnitName, Mention]]:
-    """Yield where annotations name other units, and which unit does."""
+    """Yield (unit, mention) for each place where an annotation names another unit."""
     for unit in units:
         for mention in unit.annotation.mentions if unit.annotation is not None else ():
             if mention.key in UNIT_KEYS:
@@ -108,7 +109,7 @@ def _mentions(units: Iterable[LoadedUnit]) -> Iterator[tuple[UnitName, Mention]]
 def _insert(
     path: Path, index: UnitIndex, units: dict[UnitName, LoadedUnit], host: Host, findings: list[Finding]
 ) -> Iterator[UnitName]:
-    """Put a file into the view, in place of what is installed of that name; yield the unit it is part of."""
+    """Load a file in place of the installed file of that name, and yield the unit that it belongs to."""
     path = path.absolute()
     if not path.is_file():
         findings.append(finding("unreadable", "no such file", file=str(path)))
@@ -135,7 +136,7 @@ def _insert(
 
 
 def _check(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Yield everything about one unit but circles."""
+    """Yield all findings for a unit, except cycles."""
     yield from unit.findings
     yield from section_typos(unit)
     yield from misplaced_keys(unit)

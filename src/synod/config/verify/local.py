@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Dependencies in [Unit] on units of the cluster: systemd knows nothing of what other nodes run.
+"""Finds dependencies in [Unit] that do not work because the other unit may run on another node.
 
-Decides where such a line does not do what it says. What a package says for whoever has both units is left
-alone, unless the administrator has annotated its unit. Source: systemd.unit(5).
+systemd sees only the units of its own node. Optional dependencies and orderings in a package's unit files
+are not reported unless the administrator has annotated that unit. Source: systemd.unit(5).
 """
 
 from collections.abc import Iterator
@@ -23,13 +23,13 @@ _NEEDS: Final = ("Requires", "Requisite", "BindsTo")
 _KEYS: Final = (*_NEEDS, "Wants", "PartOf", *_ORDER)
 _SAME_ORDER: Final = (*_ORDER, "AfterAny", "Serialize")
 _WITH_FILES: Final = ("service", "socket", "target", "timer", "path")
-"""Types of units that are nowhere without a file; systemd makes others by itself."""
+"""The unit types that exist only if they have a file. systemd creates units of other types by itself."""
 _VENDOR: Final = "usr/lib/systemd/system"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Line:
-    """What one line of [Unit] says of another unit."""
+    """A dependency of ``unit`` on ``name`` in [Unit], and its position."""
 
     unit: LoadedUnit
     key: str
@@ -43,7 +43,7 @@ class _Line:
 
 
 def local_dependencies(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Yield what is wrong with the dependencies in [Unit], and with those by symlink."""
+    """Check the unit's dependencies in [Unit] and the symlinks in its .requires directory."""
     if is_own_unit(unit.name):
         return
     for key in _KEYS:
@@ -85,7 +85,7 @@ def _judge(view: View, line: _Line) -> Iterator[Finding]:
 
 
 def _between_nodes(view: View, line: _Line) -> Iterator[Finding]:
-    """Judge what one unit of the cluster says of another one, which may be on another node."""
+    """Check a local dependency between two annotated units that may run on different nodes."""
     if line.key == "BindsTo":
         message = f"lets the unit run only on the same node as {line.name}"
         yield line.finding("local-dependency", message, f"move it to [{SECTION}]")
@@ -104,7 +104,7 @@ def _is_missing(view: View, name: str) -> bool:
 
 
 def _is_repeated(view: View, line: _Line) -> bool:
-    """Return whether the annotations say what [Unit] says."""
+    """Return whether an annotation repeats this dependency of [Unit]."""
     if line.key not in _ORDER:
         return view.says(line.unit.name, UNIT_KEYS, line.name)
     return view.says(line.unit.name, _SAME_ORDER, line.name) or view.says(
@@ -113,7 +113,7 @@ def _is_repeated(view: View, line: _Line) -> bool:
 
 
 def _are_together(view: View, one: str, other: str) -> bool:
-    """Return whether two units are never on different nodes, as far as annotations tell."""
+    """Return whether the annotations guarantee that two units run on the same node."""
     ours, theirs = view.reach(one, COLOCATION_KEYS), view.reach(other, COLOCATION_KEYS)
     if other in ours or one in theirs:
         return True

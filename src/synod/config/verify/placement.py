@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Finds placement settings that cannot be satisfied, or that have no effect.
 
-Decides as the planner would on nodes of which only the names are known; a test asks the planner. Source:
-synod-unit(5), "Placement".
+The checks agree with the planner's result for nodes of which only the names are known; a test compares the
+two. Source: synod-unit(5).
 """
 
 from collections.abc import Iterator
@@ -26,8 +26,10 @@ _EXCLUSIVE_KEYS: Final = (
     "Manage", "Failback", "OnUnitFailure", "OnStopFailure", "OnNodeShutdown", "MoveMode",
     "OnQuorumLoss",
 )  # fmt: skip
-"""Keys about where an instance goes, and about its end for the whole cluster: those of Instances=all are
-everywhere, and end on one node.
+"""Keys that apply only to exclusive units.
+
+They control where an instance is placed, or how the cluster reacts when it ends. A per-node unit runs
+everywhere, and the end of an instance affects only its own node.
 """
 
 
@@ -51,10 +53,10 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
 def _quarrels(
     view: View, unit: LoadedUnit, mentions: list[Mention], joins: tuple[str, ...], divides: str
 ) -> Iterator[Finding]:
-    """Units that are to come together, also by way of others, of which two say the opposite."""
+    """Report two units that ``joins`` keys tie together, even indirectly, while ``divides`` parts them."""
     divided = view.pairs.get(divides, ())
     if not divided:
-        return  # as in most clusters, which may have long chains
+        return  # the common case; avoids walking long chains of dependencies
     together: dict[str, None] = {unit.name: None}
     for mention in mentions:
         is_firm = mention.key in joins
@@ -69,7 +71,7 @@ def _quarrels(
 
 
 def _impossible(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
-    """Conditions of which no node fulfils two at a time."""
+    """Report pairs of conditions that no node can satisfy, and node lists that are too short."""
     demanding = [
         mention
         for mention, one in zip(annotation.of("Prefer"), spec.prefer, strict=True)
@@ -87,7 +89,7 @@ def _impossible(unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Ite
 
 
 def _too_few(unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Iterator[Finding]:
-    """Say of keys that name nodes when they leave fewer than are needed."""
+    """Report keys that allow fewer nodes than the unit needs."""
     left = eligible(spec)
     names = dict.fromkeys(f"{mention.key}=" for mention in mentions)
     keys, allow = " and ".join(names), "allows" if len(names) == 1 else "allow"
@@ -116,7 +118,7 @@ def _exclude(one: Condition, other: Condition) -> bool:
 
 
 def _company(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Iterator[Finding]:
-    """Units to go with that are never where this one may be."""
+    """Report ColocateWith= units that have too few instances, or share no allowed node with this unit."""
     left: tuple[str, ...] | None = eligible(spec)
     for mention in mentions:
         other = view.spec(mention.value)
@@ -138,7 +140,7 @@ def _company(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSp
 
 
 def _common(view: View, name: str) -> tuple[str, ...] | None:
-    """Return the nodes on which a unit may run with all that it goes with; None for any."""
+    """Return the nodes that allow a unit and all units that it is colocated with; None for any node."""
     left: tuple[str, ...] | None = None
     for member in view.reach(name, COLOCATION_KEYS):
         spec = view.spec(member)
@@ -153,7 +155,7 @@ def _meet(one: tuple[str, ...] | None, other: tuple[str, ...] | None) -> tuple[s
 
 
 def _too_close(view: View, unit: LoadedUnit, annotation: Annotation, spec: UnitSpec) -> Iterator[Finding]:
-    """Units to stay apart from for which the nodes do not suffice, or that are everywhere."""
+    """Report SeparateFrom= if there are too few nodes for both units, or the other is a per-node unit."""
     ours = eligible(spec)
     for mention in annotation.of("SeparateFrom"):
         other = view.spec(mention.value)
@@ -197,7 +199,7 @@ def _useless_affinities(
 
 
 def _idle_keys(spec: UnitSpec) -> Iterator[tuple[str, str]]:
-    """Yield the keys that mean nothing because of another one."""
+    """Yield (key, reason) for the keys that have no effect because of another setting."""
     if not spec.tickets:
         yield "LossPolicy", "without Ticket="
     if not (spec.colocate_with or spec.prefer_with or spec.prefer_apart):

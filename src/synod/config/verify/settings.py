@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Settings of systemd's that break what the cluster promises for a unit.
+"""Finds systemd settings that break the cluster's guarantees for a unit.
 
 Source: systemd.unit(5), systemd.service(5), systemd.socket(5).
 """
@@ -20,7 +20,7 @@ _NO_TYPE: Final = ("simple", "exec", "idle")
 
 
 def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Settings that take the unit out of the cluster's hands."""
+    """Report settings that keep the cluster from controlling the unit."""
     if annotation.spec and annotation.spec.is_exclusive:
         yield from endings(unit, annotation)
     for key in ("RefuseManualStart", "RefuseManualStop"):
@@ -37,10 +37,10 @@ def settings(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[F
 
 
 def pausable(view: View, virtualization: str, fence: FenceConfig) -> Iterator[Finding]:
-    """Say once of a virtual machine with exclusive units that no fence device covers it."""
+    """Warn once if this node is a virtual machine with exclusive units and without a fence device."""
     specs = ((name, view.spec(name)) for name in sorted(view.units))
     exclusive = next((name for name, spec in specs if spec is not None and spec.is_exclusive), None)
-    # A file that cannot be read, as by an ordinary user, may be the one that names this node.
+    # A file that cannot be read, for example by an ordinary user, might name this node.
     is_covered = fence.problems or any(device.covers(NodeName(view.node)) for device in fence.devices)
     annotation = view.annotation(exclusive) if exclusive is not None else None
     if virtualization not in ("", "none") and annotation is not None and not is_covered:
@@ -58,13 +58,13 @@ def _accepting_socket(view: View, unit: LoadedUnit) -> str:
 
 
 def provider(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Services that others wait for, and that do not say when they are ready, or do not stay up."""
+    """Report a service that has dependents, but does not signal readiness or does not stay active."""
     if not unit.name.endswith(".service") or unit.fragment is None:
         return
     kind = unit.value("Service", "Type") or ("dbus" if unit.value("Service", "BusName") else "simple")
     is_oneshot = kind == "oneshot" or (not unit.value("Service", "ExecStart") and kind == "simple")
     spec = view.spec(unit.name)
-    is_told = spec is not None and spec.is_exclusive  # with its grant: that it has done its work
+    is_told = spec is not None and spec.is_exclusive  # its completion is recorded with its grant
     needing = view.dependents(unit.name, ("BindsTo", "Requisite", *(() if is_told else ("Requires",))))
     waiting = view.dependents(unit.name, ("After",))
     if needing and is_oneshot and not unit.is_true("Service", "RemainAfterExit"):

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How an exclusive unit ends: whether all of it does, how long that may take, and whether it ever fails.
+"""Checks that an exclusive unit stops completely and in bounded time, and that it can fail.
 
-Another node takes over when the unit has ended here, or has failed here for good. Source: systemd.kill(5),
-systemd.service(5), systemd.unit(5).
+Another node takes over only when the unit has stopped here, or has failed with no restart pending. Source:
+systemd.kill(5), systemd.service(5), systemd.unit(5).
 """
 
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from synod.config.verify.view import at_annotation, at_assignment
 
 _STOP_KEYS: Final = ("TimeoutStopSec", "TimeoutSec")
 _RESTARTING: Final = ("always", "on-failure")
-"""Those that restart a service that ends with an error; the others restart after crashes only."""
+"""The values of Restart= that restart a service after an error exit, and not only after a crash."""
 _INTERVAL_KEYS: Final = ("StartLimitIntervalSec", "StartLimitInterval")
 _STOP_DEFAULT: Final = Usec(90 * USEC_PER_SEC)
 _RESTART_DEFAULT: Final = Usec(USEC_PER_SEC // 10)
@@ -27,7 +27,7 @@ _BURST_DEFAULT: Final = 5
 
 
 def endings(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]:
-    """Yield what is wrong with the end of an exclusive unit."""
+    """Check the kill, stop timeout and restart settings of an exclusive unit."""
     section, left = split_name(unit.name).suffix.title(), "processes may outlive a stop of the unit"
     if unit.value(section, "KillMode") in ("process", "none"):
         yield at_assignment(unit, "kill-mode", section, "KillMode", left, hint="set it to mixed")
@@ -50,7 +50,7 @@ def _stop_timeout(unit: LoadedUnit, annotation: Annotation) -> Iterator[Finding]
 
 
 def _restarts(unit: LoadedUnit) -> Iterator[Finding]:
-    """Restarts that never reach the start limit, so that the unit does not end in "failed"."""
+    """Report restarts that never reach the start limit, so that the unit never enters "failed"."""
     if unit.value("Service", "Restart") not in _RESTARTING:
         return
     delay = _span(unit.value("Service", "RestartSec"), _RESTART_DEFAULT, zero=Usec(0))
@@ -68,9 +68,10 @@ def _restarts(unit: LoadedUnit) -> Iterator[Finding]:
 
 
 def _span(text: str, default: Usec, *, zero: Usec | None = None) -> Usec | None:
-    """Read a span as systemd does, which keeps the default for what it does not understand.
+    """Parse a time span as systemd does, which uses the default if the text is invalid.
 
-    None is infinity, which some settings write as 0.
+    Returns None for infinity. A span of 0 is returned as ``zero``, because it means infinity in some
+    settings.
     """
     if text.strip() == "infinity":
         return None

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Sockets and paths that start a unit of the cluster, and are of use only on the node where that one runs.
+"""Checks sockets and paths that activate an exclusive unit. They work only on the node that runs it.
 
 Source: synod-unit(5), "Activation".
 """
@@ -15,11 +15,11 @@ from synod.config.verify.placement import COLOCATION_KEYS
 from synod.config.verify.view import View, at_annotation
 
 _PARTNER: Final = {"socket": ("Socket", "Service"), "path": ("Path", "Unit")}
-"""Where they name the unit that they start; else it has their own name."""
+"""Type -> (section, key) that names the activated unit. The default is the service of the same name."""
 
 
 def triggers(view: View, unit: LoadedUnit) -> Iterator[Finding]:
-    """Yield whether a socket or path may ask for its unit on a node where that one is not."""
+    """Report a socket or path that may try to activate its unit on a node where it is not placed."""
     parts = split_name(unit.name)
     if parts.suffix not in _PARTNER or unit.fragment is None:
         return
@@ -45,7 +45,7 @@ def _is_enabled(view: View, name: UnitName) -> bool:
 
 
 def _is_pulled_in(view: View, name: UnitName, target: str) -> bool:
-    """Return whether the unit itself brings its socket along, as many packages have it."""
+    """Return whether the activated unit pulls in its socket or path, as in many packages."""
     unit = view.units.get(UnitName(target))
     if unit is None:
         return False

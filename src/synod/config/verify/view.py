@@ -1,8 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""All units that are in view of the linter, what they have to do with each other, and places of findings.
-
-Decides nothing about what is wrong.
-"""
+"""The units that the linter has loaded, queries about their relations, and constructors for findings."""
 
 import difflib
 from collections.abc import Collection, Mapping, Sequence
@@ -20,15 +17,15 @@ from synod.model.spec import UnitSpec
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class View:
-    """All units, against which each one is checked."""
+    """All loaded units: the context in which each unit is checked."""
 
     units: Mapping[UnitName, LoadedUnit]
     index: UnitIndex
     host: Host
     named: Mapping[str, Sequence[tuple[UnitName, str]]]
-    """Unit -> the units whose annotations name it, and the key under which they do."""
+    """Unit -> (unit, key) for each annotation that names it."""
     pairs: Mapping[str, Sequence[tuple[UnitName, str]]]
-    """Key -> the units that have it, each with one that it names there."""
+    """Key -> (annotated unit, named unit) for each use of the key."""
 
     @property
     def node(self) -> str:
@@ -41,12 +38,12 @@ class View:
         return unit.annotation if unit is not None else None
 
     def spec(self, name: str) -> UnitSpec | None:
-        """Return what a unit asks for, unless its annotation has an error."""
+        """Return a unit's spec; None if the unit is not annotated here or its annotation has an error."""
         annotation = self.annotation(name)
         return annotation.spec if annotation is not None else None
 
     def reach(self, name: str, keys: Collection[str]) -> dict[str, None]:
-        """Return a unit, those that it names under some keys, those that these name, and so on."""
+        """Return the unit and all units that it reaches through these keys, transitively."""
         found: dict[str, None] = {name: None}
         queue = [name]
         for current in queue:
@@ -58,7 +55,7 @@ class View:
         return found
 
     def says(self, one: str, keys: Collection[str], other: str) -> bool:
-        """Return whether the annotation of a unit names another one under one of the keys."""
+        """Return whether the annotation of ``one`` names ``other`` under any of the keys."""
         return one in self.dependents(other, keys)
 
     def dependents(self, name: str, keys: Collection[str]) -> list[UnitName]:
@@ -66,7 +63,7 @@ class View:
         return [unit for unit, key in self.named.get(name, ()) if key in keys]
 
     def similar(self, name: str) -> str:
-        """Return the hint that another name was meant, when a unit here has one that is close."""
+        """Return a "did you mean" hint if this node has a unit with a similar name."""
         stem, _, kind = name.rpartition(".")
         names = (unit.rpartition(".") for unit in self.units if unit != name)
         stems = [other for other, _, suffix in names if suffix == kind]
@@ -81,7 +78,7 @@ def rules_out_a_value(preference: Preference) -> bool:
 
 
 def demands(spec: UnitSpec) -> tuple[Condition, ...]:
-    """Return what a node has to be: Where=, and what Prefer= rules out altogether."""
+    """Return the conditions that a node must satisfy: Where=, and the values that Prefer= rules out."""
     never = (
         Condition(attribute=one.attribute, operator=Operator.UNEQUAL, value=one.value)
         for one in spec.prefer
@@ -91,7 +88,7 @@ def demands(spec: UnitSpec) -> tuple[Condition, ...]:
 
 
 def eligible(spec: UnitSpec) -> tuple[NodeName, ...] | None:
-    """Return the nodes that may run a unit, as far as their names tell; None for any."""
+    """Return the nodes that may run a unit, considering only node names; None for any node."""
     conditions = [one for one in demands(spec) if one.attribute == NAME]
     named = spec.nodes or tuple(NodeName(one.value) for one in conditions if one.operator is Operator.EQUAL)
     if not named:
@@ -106,7 +103,7 @@ def eligible(spec: UnitSpec) -> tuple[NodeName, ...] | None:
 def at_assignment(
     unit: LoadedUnit, code: str, section: str, key: str, message: str, *, hint: str = ""
 ) -> Finding:
-    """Make a finding at the assignment that decides a key, or at the annotation when there is none."""
+    """Return a finding at the last assignment of a key, or at the annotation if the key is not set."""
     found = unit.last(section, key)
     if found:
         file, assignment = found
@@ -119,12 +116,12 @@ def at_assignment(
 
 
 def at_annotation(annotation: Annotation, code: str, message: str, *, hint: str = "") -> Finding:
-    """Make a finding about an annotation as a whole."""
+    """Return a finding about an annotation as a whole."""
     return finding(
         code, message, file=annotation.file, line=annotation.line, unit=annotation.unit, hint=hint
     )
 
 
 def at_mention(mention: Mention, unit: LoadedUnit, code: str, message: str, hint: str = "") -> Finding:
-    """Make a finding at the line that says something."""
+    """Return a finding at the line of a mention."""
     return finding(code, message, file=mention.file, line=mention.line, unit=unit.name, hint=hint)
