@@ -1,14 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whether the generator's drop-ins are in place after a daemon-reload, and what stands in for missing ones.
+"""Checks the generator's drop-ins after a daemon-reload, and replaces missing drop-ins with saved copies.
 
-A generator that cannot run leaves no drop-ins and no error: units would lose their gates silently. It
-compares, keeps a copy of the last good ones and puts missing ones back; whether to alarm, reload or stop
-something is decided elsewhere. Source: systemd.generator(7), "Output directories"; systemd.unit(5), drop-in
-precedence.
+A generator that cannot run leaves no drop-ins and no error, so units would silently lose their gates. This
+module keeps a copy of the last good drop-ins. The caller decides whether to raise an alarm, reload or stop
+units.
 
-The copies live outside the unit search path: one in /run/systemd/system would mask the generator's newer
-file of the same name for ever (measured on 252). There they go only when the generator's is missing, and
-leave when it is back.
+The copies are stored outside the unit search path, because a file in /run/systemd/system masks the
+generator's newer file of the same name (measured on systemd 252). A copy is installed there only while the
+generator's file is missing.
+
+Source: systemd.generator(7), "Output directories"; systemd.unit(5), drop-in precedence.
 """
 
 import os
@@ -23,7 +24,7 @@ from synod.base.ids import UnitName, is_unit_name
 from synod.host.paths import Paths
 
 DROP_IN: Final = "zzzz-synod.conf"
-"""Sorts behind an admin's override.conf, whose empty ConditionPathExists= would otherwise open the gate."""
+"""Sorts after an administrator's override.conf, where an empty ConditionPathExists= would open the gate."""
 
 FALLBACK: Final = "zzzz-synod-fallback.conf"
 UNITS_FILE: Final = "synod-units"
@@ -31,24 +32,24 @@ PROBLEMS_FILE: Final = "synod-problems"
 GRANT_DIRECTORY: Final = "/run/synod/grant"
 
 FILE_BYTES_MAX: Final = 1 << 20
-"""More than any drop-in or list of ours; what is longer is not read."""
+"""Larger than any drop-in or list that Synod writes. A larger file is treated as missing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """What a check found and did."""
+    """The result of Generated.check()."""
 
     has_run: bool
-    """The generator wrote its list of units."""
+    """Whether the generator wrote its list of units."""
 
     restored: tuple[UnitName, ...]
-    """Units whose last good drop-in was put back just now."""
+    """Units whose last good drop-in this check restored."""
 
     ungated: tuple[UnitName, ...]
-    """Units that the generator named but that have no drop-in, and none to put back."""
+    """Units that the generator listed, but that have neither a drop-in nor a saved copy."""
 
     needs_reload: bool
-    """What is on disk now differs from what PID 1 has loaded."""
+    """Whether the files on disk now differ from those that PID 1 has loaded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,26 +61,26 @@ class FallbackChange:
 
 
 class Generated:
-    """The generator's output. Methods raise StorageError when the file system refuses."""
+    """The generator's output. Methods raise StorageError if a file operation fails."""
 
     def __init__(self, paths: Paths) -> None:
         self._paths = paths
         self._writing = Lock()
 
     def units(self) -> tuple[UnitName, ...] | None:
-        """Return the units that the generator gated, or None when it did not run to its end."""
+        """Return the units that the generator gated, or None if the generator did not finish."""
         lines = _lines(self._paths.generator_output / UNITS_FILE)
         return None if lines is None else tuple(UnitName(line) for line in lines if is_unit_name(line))
 
     def problems(self) -> tuple[str, ...]:
-        """Return what the generator did not understand, one ``FILE:LINE: UNIT: reason`` each."""
+        """Return the problems that the generator reported, each as ``FILE:LINE: UNIT: reason``."""
         return _lines(self._paths.generator_output / PROBLEMS_FILE) or ()
 
     def check(self) -> Check:
-        """Compare after Reloading(false); put back what is missing, and remember what is there.
+        """Restore missing drop-ins, and save copies of the current drop-ins. Call after Reloading(false).
 
-        A reload that begins meanwhile empties the directory that is read here: check again when it has
-        ended. Takes 0.15 s for 1,000 units: to be called from a thread of its own.
+        A reload that begins meanwhile empties the generator's directory, so check again when it has ended.
+        This takes 0.15 s for 1,000 units; call it in a separate thread.
         """
         with self._writing:
             return self._check()
@@ -106,9 +107,9 @@ class Generated:
         )  # fmt: skip
 
     def set_fallbacks(self, exclusive: Collection[UnitName]) -> FallbackChange:
-        """Make /etc hold one condition for each of these units and no other: the last gate.
+        """Write a fallback drop-in in /etc for each of these units, and remove those of other units.
 
-        Waits for the disk, for each new one: to be called from a thread of its own.
+        Each new file is synced to disk; call this in a separate thread.
         """
         with self._writing:
             return self._set_fallbacks(exclusive)
@@ -125,7 +126,7 @@ class Generated:
         return FallbackChange(written=written, removed=removed)
 
     def forget(self) -> None:
-        """Remove copies, repairs and fallback drop-ins: this node has left, so no unit is gated."""
+        """Remove the copies and the restored and fallback drop-ins, after this node has left the cluster."""
         with self._writing:
             self._forget()
 
@@ -163,7 +164,7 @@ def _lines(path: Path) -> tuple[str, ...] | None:
 
 
 def _drop_ins(directory: Path, name: str = DROP_IN) -> dict[UnitName, bytes]:
-    """Read one drop-in of every unit below a unit directory; an empty file is as good as none."""
+    """Read the drop-in of this name for every unit in a directory. Empty files are skipped."""
     found = {}
     for entry in _entries(directory):
         unit = entry.removesuffix(".d")

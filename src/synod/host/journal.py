@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Structured messages to this host's journal, in its native protocol.
+"""Sends structured messages to this host's journal, in its native protocol.
 
-It decides only how a record is written; who may say what is the callers' business. ``OBJECT_SYSTEMD_UNIT=``
-makes a message of ours appear in ``systemctl status`` and ``journalctl -u`` of the unit concerned. Without
-a journal the same record goes to standard error as text with a ``<N>`` priority prefix (sd-daemon(3)).
-Writing never waits: what a full journal does not take is counted and the count is reported later. Source:
-systemd's JOURNAL_NATIVE_PROTOCOL.
+``OBJECT_SYSTEMD_UNIT=`` makes a message appear in ``systemctl status`` and ``journalctl -u`` of the unit
+that it concerns. Without a journal, the text goes to standard error with a ``<N>`` priority prefix
+(sd-daemon(3)).
+
+Writing never blocks. If the journal's socket is full, the message is dropped, and the next message carries
+the number of dropped messages. Source: systemd's JOURNAL_NATIVE_PROTOCOL.
 """
 
 import errno
@@ -29,7 +30,7 @@ _TOO_LARGE: Final = (errno.EMSGSIZE, errno.ENOBUFS)
 
 
 class Priority(IntEnum):
-    """syslog(3) levels as systemd uses them: error = failed and propagated, warning = failed and went on."""
+    """syslog(3) levels. As in systemd, ERR is a failure that propagates, WARNING an ignored failure."""
 
     EMERG = 0
     ALERT = 1
@@ -42,12 +43,12 @@ class Priority(IntEnum):
 
 
 class Journal:
-    """The writer; one for a process."""
+    """The writer of journal messages. A process needs only one."""
 
     def __init__(
         self, path: Path = JOURNAL_SOCKET, *, identifier: str = "synodd", fallback: TextIO | None = None
     ) -> None:
-        """Use the journal's socket at ``path``, found anew for each message: journald may restart."""
+        """Use the journal's socket at ``path``. It is not kept connected, because journald may restart."""
         self._path = path
         self._identifier = identifier
         self._fallback = fallback
@@ -56,11 +57,11 @@ class Journal:
         )
         self._dropped = 0
         self.level = Priority.DEBUG
-        """Less important messages are not written."""
+        """Messages of lower importance than this level are not written."""
 
     @property
     def dropped(self) -> int:
-        """Messages lost since the last one that was taken."""
+        """The number of messages dropped since the journal last accepted a message."""
         return self._dropped
 
     def close(self) -> None:
@@ -109,7 +110,7 @@ class Journal:
             self._write_memfd(record)
 
     def _write_memfd(self, record: bytes) -> None:
-        """Pass a record that no datagram holds as a sealed file, which journald may map without fear."""
+        """Send a record that is too large for a datagram as a sealed memfd, which is safe to map."""
         fd = os.memfd_create("synod-journal", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
         with os.fdopen(fd, "wb") as file:
             file.write(record)

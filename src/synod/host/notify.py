@@ -26,9 +26,9 @@ from pystemd import daemon
 from synod.base.usec import Usec
 
 RETRY_SEC: Final = 0.02
-"""Between two attempts while the queue of PID 1's socket is full, as when hundreds of services start."""
+"""The delay between attempts while PID 1's socket queue is full, as when hundreds of services start."""
 ATTEMPT_SEC: Final = 0.001
-"""How long one attempt may wait for room in that queue; the event loop stands still meanwhile."""
+"""How long an attempt may wait for room in that queue. The event loop is blocked meanwhile."""
 
 _logger = logging.getLogger(__name__)
 
@@ -44,14 +44,14 @@ class Notifier:
 
     @property
     def watchdog_usec(self) -> Usec | None:
-        """Time within which PID 1 wants a ping; None when it wants none, or WATCHDOG_USEC is malformed."""
+        """The watchdog timeout of this process; None if there is none, or WATCHDOG_USEC is malformed."""
         try:
             return Usec(daemon.watchdog_enabled(False)) or None
         except daemon.PystemdDaemonError:
             return None
 
     def send(self, *lines: str) -> bool:
-        """Send assignments such as ``READY=1`` in one datagram; return whether they were handed over.
+        """Send assignments such as ``READY=1`` in one datagram; return whether the datagram was sent.
 
         Waits for ATTEMPT_SEC at most. While PID 1's queue is full, the running loop retries. Any other
         failure is logged and ignored.
@@ -67,7 +67,7 @@ class Notifier:
         return result > 0
 
     def ready(self, status: str = "") -> bool:
-        """Say that startup, or a reload, is finished."""
+        """Report that startup, or a reload, has finished."""
         return self.send("READY=1", *_status(status))
 
     def status(self, text: str) -> bool:
@@ -75,11 +75,11 @@ class Notifier:
         return self.send(*_status(text))
 
     def stopping(self) -> bool:
-        """Say that shutdown has begun."""
+        """Report that this process is shutting down."""
         return self.send("STOPPING=1")
 
     def watchdog(self) -> bool:
-        """Say that this process is alive and well."""
+        """Ping the watchdog of this process (WatchdogSec=)."""
         return self.send("WATCHDOG=1")
 
 
@@ -99,9 +99,10 @@ def _status(text: str) -> tuple[str, ...]:
 
 
 def send_watchdog(path: Path, pid: int, span: Usec) -> bool:
-    """Set a process's watchdog to end ``span`` after PID 1 has read this; return whether the message left.
+    """Set a process's watchdog to expire ``span`` after PID 1 reads this; return whether it was sent.
 
-    To speak for another process needs CAP_SYS_ADMIN. A span that is over is not sent: 0 means no watchdog.
+    Sending on behalf of another process needs CAP_SYS_ADMIN. A span of zero or less is not sent, because 0
+    would disable the watchdog.
     """
     credentials = struct.pack("iII", pid, os.getuid(), os.getgid())
     text = b"WATCHDOG_USEC=%d\nWATCHDOG=1" % span
@@ -109,9 +110,9 @@ def send_watchdog(path: Path, pid: int, span: Usec) -> bool:
 
 
 async def pass_barrier(path: Path) -> bool:
-    """Wait until PID 1 has read all that was sent so far; False, at once, when it cannot be asked.
+    """Wait until PID 1 has read all earlier notifications; return False if the barrier cannot be sent.
 
-    It says so by closing a pipe. The caller limits the time.
+    PID 1 confirms by closing a pipe. The caller must apply a timeout.
     """
     loop, closed = asyncio.get_running_loop(), asyncio.Event()
     try:
@@ -132,6 +133,6 @@ def _send(path: Path, text: bytes, kind: int, ancillary: bytes) -> bool:
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sender:
             sender.sendmsg([text], [(socket.SOL_SOCKET, kind, ancillary)], 0, os.fspath(path))
-    except OSError:  # mostly a queue that is full
+    except OSError:  # usually the queue is full
         return False
     return True

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Where Synod keeps files on a host: the one place that spells these names.
+"""The paths of Synod's files on a host. This module creates no file or directory.
 
-``SYNOD_ROOT`` puts everything below another directory, for tests and the generator. It creates nothing.
-Source: hier(7), systemd.exec(5) RuntimeDirectory= and StateDirectory=; unit files use the same names.
+``SYNOD_ROOT`` moves all paths below another directory, for tests and the generator. The shipped unit files
+use the same names. Source: hier(7); systemd.exec(5), RuntimeDirectory= and StateDirectory=.
 """
 
 import os
@@ -25,17 +25,17 @@ class Paths:
 
     @property
     def runtime(self) -> Path:
-        """What ends with a boot; a soft-reboot keeps it, so tmpfiles.d removes grants and up files."""
+        """Files of the current boot. A soft-reboot keeps /run, so tmpfiles.d removes grants and up files."""
         return self.root / "run/synod"
 
     @property
     def grants(self) -> Path:
-        """One file for each unit that may start here; its absence revokes every start."""
+        """A grant file for each unit that may start here. Without the file, PID 1 skips every start."""
         return self.runtime / "grant"
 
     @property
     def up(self) -> Path:
-        """One file for each unit whose mirror need not wait."""
+        """A file for each provider that is up, so that its mirror need not wait."""
         return self.runtime / "up"
 
     @property
@@ -45,27 +45,27 @@ class Paths:
 
     @property
     def stops(self) -> Path:
-        """One file for each unit that the cluster itself is stopping here."""
+        """A stop mark for each unit that the cluster itself is stopping here."""
         return self.runtime / "stop"
 
     @property
     def saved_states(self) -> Path:
-        """One file for each unit of which the next agent has to know more than the log and PID 1 tell."""
+        """The saved state of each unit: facts for the next agent that neither the log nor PID 1 has."""
         return self.runtime / "state"
 
     @property
     def lease(self) -> Path:
-        """Exists while this node holds its lease: the second condition of exclusive units."""
+        """Exists while this node holds its lease. It is the second start condition of exclusive units."""
         return self.runtime / "lease"
 
     @property
     def incarnation(self) -> Path:
-        """Which incarnation this node is, when it was fenced since it booted."""
+        """This node's incarnation, if the node was fenced since it booted."""
         return self.runtime / "incarnation"
 
     @property
     def booted(self) -> Path:
-        """Exists once the boot transaction of this boot is over."""
+        """Exists once the boot transaction of this boot has finished."""
         return self.runtime / "booted"
 
     @property
@@ -75,22 +75,22 @@ class Paths:
 
     @property
     def agent_socket(self) -> Path:
-        """Where gates, awaits, holds and synodctl reach the agent."""
+        """The socket on which gates, awaits, holds and synodctl reach the agent."""
         return self.runtime / "agent.sock"
 
     @property
     def state(self) -> Path:
-        """Log, snapshots, keys: everything that outlives a boot."""
+        """Persistent state: the log, snapshots and keys."""
         return self.root / "var/lib/synod"
 
     @property
     def log(self) -> Path:
-        """The directory of this node's write-ahead log and of the snapshot that it follows."""
+        """The directory of this node's write-ahead log and its snapshot."""
         return self.state / "log"
 
     @property
     def record(self) -> Path:
-        """The same for what this node has read of a log that an etcd keeps."""
+        """The directory of this node's local copy of a log that etcd keeps."""
         return self.state / "etcd"
 
     @property
@@ -100,12 +100,12 @@ class Paths:
 
     @property
     def generator_output(self) -> Path:
-        """Where PID 1 lets the generator write; emptied before each run."""
+        """The generator's output directory. PID 1 empties it before each run."""
         return self.root / "run/systemd/generator"
 
     @property
     def runtime_units(self) -> Path:
-        """Unit files and drop-ins until the next boot; they mask the generator's of the same name."""
+        """Unit files and drop-ins until the next boot. They mask generated files of the same name."""
         return self.root / "run/systemd/system"
 
     @property

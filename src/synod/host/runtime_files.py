@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The files in /run/synod that PID 1 looks at before it starts an annotated unit.
+"""The files in /run/synod that PID 1 checks before it starts an annotated unit.
 
-This module writes, removes and lists them; the engine decides when a grant may be written (after the commit,
-with the watchdog armed) or must go. They are regular files put in place by rename: a condition on a dangling
-symbolic link fails on systemd 252 and passes on 257. Nothing is synced to disk: /run ends with the boot, and
-a grant must not outlive it. Source: systemd.unit(5), ConditionPathExists=.
+This module writes, removes and lists them. The engine decides when a grant file may be written (after the
+commit, with the watchdog armed) and when it must be removed.
+
+They are regular files, put in place by rename, because a condition on a dangling symbolic link fails on
+systemd 252 and passes on 257. Nothing is synced to disk: /run is lost at a reboot, and a grant must not
+survive it. Source: systemd.unit(5), ConditionPathExists=.
 """
 
 import contextlib
@@ -22,14 +24,14 @@ from synod.host.paths import Paths
 from synod.model.saved_state import SavedState, format_saved_state, parse_saved_state
 
 GRANT_BYTES_MAX: Final = 4096
-"""A grant is three short lines; whatever is longer was not written by us."""
+"""A grant file has three short lines, so the agent did not write a file that is longer than this."""
 
 SAMPLE_MAX: Final = 8
-"""Files that one look compares while their folders are unchanged: it must not cost more with more units."""
+"""How many files repair() checks while the directories are unchanged, so that its cost is constant."""
 
 _SOURCE: Final = "SYNOD_SOURCE="
 _NEW: Final = ".new"
-"""Name of a file in the making: no unit name, and the agent is the only writer."""
+"""The name of the temporary file. It is not a unit name, and the agent is the only writer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,33 +42,36 @@ class Grant:
     instance: int
     epoch: Epoch
     incarnation: str
-    """Boot identity of the node when it was granted; a grant of another incarnation is void."""
+    """The node's incarnation at the time of the grant. A grant of another incarnation is void."""
     source: str = ""
-    """The node on which it runs until it is up here."""
+    """In a start-first move, the node on which the unit keeps running until it is up here."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Written:
-    """A file as the agent left it."""
+    """The contents and the metadata of a file when the agent wrote it."""
 
     text: str
     mark: tuple[int, ...]
 
 
 class GateFiles:
-    """The files below one runtime directory. Methods raise StorageError when the file system refuses."""
+    """The files below a runtime directory. Methods raise StorageError if a file operation fails."""
 
     def __init__(self, paths: Paths) -> None:
         self._paths = paths
         self._known: dict[str, _Written] = {}
-        """What this agent has written, or taken over from the one before it, by path."""
+        """The files that this agent wrote, or took over from the previous agent, by path."""
         self._folders = (paths.grants, paths.environments, paths.up, paths.stops, paths.saved_states)
         self._folder_marks: deque[list[tuple[int, ...]]] = deque(maxlen=2)
-        """At the last two listings: a change right after the first may have got the same time stamp."""
+        """The directories' metadata at the last two calls of repair().
+
+        Two are needed because a change right after the first listing may have the same time stamp.
+        """
         self._unsampled: list[str] = []
 
     def prepare(self) -> None:
-        """Make the directories, and remove what an interrupted write left."""
+        """Create the directories, and remove temporary files that an interrupted write left."""
         with _refused("make", self._paths.runtime):
             for directory in self._folders:
                 directory.mkdir(mode=0o755, parents=True, exist_ok=True)
@@ -74,7 +79,7 @@ class GateFiles:
             (self._paths.runtime / _NEW).unlink(missing_ok=True)
 
     def write_grant(self, grant: Grant) -> None:
-        """Let the unit start here: first its environment with the fencing token, then the gate."""
+        """Let the unit start here: write its environment with the fencing token, then its grant file."""
         _check_incarnation(grant.incarnation)
         environment = f"SYNOD_EPOCH={grant.epoch}\nSYNOD_INSTANCE={grant.instance}\n"
         if grant.source:
@@ -86,21 +91,21 @@ class GateFiles:
         )
 
     def remove_grant(self, unit: UnitName) -> bool:
-        """Revoke every start and Restart= of the unit; return whether it was granted."""
+        """Remove the grant file, which blocks starts and Restart=; return whether the file existed."""
         was_granted = self._remove(_entry(self._paths.grants, unit))
         self._remove(_entry(self._paths.environments, unit))
         return was_granted
 
     def grants(self) -> Mapping[UnitName, Grant | None]:
-        """Return all grants by name; None stands for a damaged file, or one not ours: treat it as void."""
+        """Return all grants by unit. None stands for a damaged or foreign file, which is not a grant."""
         return {unit: _read_grant(unit, path) for unit, path in _list(self._paths.grants).items()}
 
     def mark_up(self, unit: UnitName) -> None:
-        """Let starts pass the await of this unit's mirrors."""
+        """Mark a provider as up, so that its mirrors start without waiting for the await."""
         self._write(_entry(self._paths.up, unit), "")
 
     def mark_down(self, unit: UnitName) -> bool:
-        """Make starts wait again; return whether it was up."""
+        """Remove a provider's up file, so that its mirrors wait again; return whether it existed."""
         return self._remove(_entry(self._paths.up, unit))
 
     def up_units(self) -> tuple[UnitName, ...]:
@@ -108,7 +113,7 @@ class GateFiles:
         return tuple(_list(self._paths.up))
 
     def mark_stop(self, unit: UnitName) -> None:
-        """Remember, over a restart of the agent, that a unit's stop job is the cluster's own."""
+        """Write a stop mark, so that even a restarted agent recognizes the stop job as the cluster's."""
         self._write(_entry(self._paths.stops, unit), "")
 
     def unmark_stop(self, unit: UnitName) -> None:
@@ -129,7 +134,7 @@ class GateFiles:
         return {unit: record for unit, path in files if (record := parse_saved_state(_text(path) or ""))}
 
     def remove_saved_states(self) -> None:
-        """Remove all saved states: their revisions mean nothing in another cluster."""
+        """Remove all saved states, because their revisions are not valid in another cluster."""
         for path in _list(self._paths.saved_states).values():
             self._remove(path)
 
@@ -138,16 +143,16 @@ class GateFiles:
         self._write(self._paths.lease, "")
 
     def remove_lease(self) -> bool:
-        """Revoke every start of every exclusive unit at once; return whether there was a lease."""
+        """Remove the lease file, so that no exclusive unit can start; return whether it existed."""
         return self._remove(self._paths.lease)
 
     def write_incarnation(self, text: str) -> None:
-        """Remember, until the next boot, that this node was fenced and has become another one."""
+        """Record, until the next boot, the new incarnation that this node began after it was fenced."""
         _check_incarnation(text)
         _replace(self._paths.incarnation, f"{text}\n")
 
     def incarnation(self, boot: str) -> str:
-        """Return which incarnation of a boot this node is."""
+        """Return the incarnation recorded for this boot, or ``boot`` if there is none."""
         try:
             text = self._paths.incarnation.read_text(encoding="ascii").strip()
         except (OSError, UnicodeDecodeError):
@@ -159,12 +164,13 @@ class GateFiles:
         """Whether the lease file exists."""
         return self._paths.lease.exists()
 
-    # Files that somebody else writes
+    # Files that other processes have written or modified
 
     def take_over(self) -> None:
-        """Take what is there for the work of the agent before this one.
+        """Accept the existing files as written by the previous agent.
 
-        Whether a unit is still on its way from another node is for the log to say again.
+        $SYNOD_SOURCE is removed from the environment files, because only the log can confirm that a move is
+        still in progress.
         """
         for path in _list(self._paths.environments).values():
             lines = (_text(path) or "").splitlines(keepends=True)
@@ -174,10 +180,11 @@ class GateFiles:
         self._known = {path: _Written(_text(Path(path)) or "", mark) for path, mark in self._present()}
 
     def repair(self) -> tuple[str, ...]:
-        """Remove what this agent did not write, and write again what was changed; return what that was.
+        """Remove files that this agent did not write, and restore modified files; return a message for each.
 
-        A file that somebody put there is no grant: only the log gives one. It changes its folder, and is
-        found at once; one that was overwritten in place opens no gate, and is found in its turn.
+        Only the log gives grants, so a planted file is not valid. A new file changes its directory, and is
+        found by the next call. A file that was overwritten in place opens no gate, and is found when the
+        rotating sample reaches it.
         """
         with _refused("list", self._paths.runtime):
             marks = [_mark(folder.stat()) for folder in self._folders]
@@ -205,7 +212,7 @@ class GateFiles:
                 yield path, _mark(os.lstat(path))
 
     def _present(self) -> Iterator[tuple[str, tuple[int, ...]]]:
-        """Yield what is there, with what tells one file from another without opening it."""
+        """Yield (path, metadata) for each existing file. The metadata shows a change without a read."""
         paths = self._paths
         for folder in self._folders:
             with _refused("list", folder), os.scandir(folder) as entries:
@@ -226,7 +233,7 @@ class GateFiles:
         return _unlink(path)
 
     def mark_booted(self) -> None:
-        """Remember over a restart of the agent that the boot transaction is over."""
+        """Record that the boot transaction has finished, so that a restarted agent knows it too."""
         _replace(self._paths.booted, "")
 
     @property
@@ -236,7 +243,7 @@ class GateFiles:
 
 
 def _entry(directory: Path, unit: UnitName) -> Path:
-    """Return the file of a unit; a unit name holds no slash, so that the file stays in the directory."""
+    """Return a unit's file. A valid unit name has no slash, so the path stays inside the directory."""
     if not is_unit_name(unit):
         raise ValueError(f"'{unit}' is not a unit name")
     return directory / unit
@@ -283,7 +290,7 @@ def _mark(found: os.stat_result) -> tuple[int, ...]:
 
 
 def _text(path: Path) -> str | None:
-    """Return what a regular file holds; None for anything else."""
+    """Return the text of a regular file; None for any other file type, or on an error."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
         with os.fdopen(descriptor, "rb") as file:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whether this machine is a virtual one: its clocks do not see a pause. Source: systemd-detect-virt(1)."""
+"""Detects a virtual machine, whose clocks miss the time of a pause. Source: systemd-detect-virt(1)."""
 
 import subprocess
 from typing import Final
@@ -9,9 +9,9 @@ _TIMEOUT_SEC: Final = 5
 
 
 def virtualization() -> str:
-    """Return the name of the hypervisor; empty on hardware, in a container, and when nobody can say.
+    """Return the name of the hypervisor; empty on hardware, in a container, or if it is unknown.
 
-    A container is not paused alone, and its host is judged by itself.
+    A container is not paused separately from its host, and the host has to be checked on its own.
     """
     nearest, machine = _ask(), _ask("--vm")
     return machine if machine == nearest != "none" else ""

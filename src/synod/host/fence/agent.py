@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fencing by a fence_* agent: the program that knows how to speak to one kind of power switch.
+"""Fences a node through a fence_* agent, a program that controls a certain kind of power switch.
 
-Decides what counts as a proof that a node is off: the agent says that it has switched it off, and the
-device, asked again, says that it is. Everything else is no proof: an agent that fails, that ends too late,
-that cannot tell, or whose device contradicts it. An agent that takes only storage or a network from a node,
-such as fence_scsi, is no device here: what runs there goes on. Refuses to know when a node is to be fenced.
+A node is proved to be off if the agent reports that it switched the node off, and the device then reports
+the node as off (unless Verify=no). There is no proof if the agent fails, times out or cannot determine the
+state, or if the device contradicts it. An agent that only cuts off storage or the network, such as
+fence_scsi, is not accepted, because the node's units keep running. The engine decides when to fence.
 
-Calling convention (fence-agents, FenceAgentAPI): options on standard input, one key=value per line; exit
-status 0 is success, and for the action "status" 0 means on and 2 means off.
+Calling convention (fence-agents, FenceAgentAPI): the options are passed on standard input, one key=value per
+line. Exit status 0 means success. For the action "status", 0 means on and 2 means off.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ REASON_LENGTH_MAX: Final = 200
 
 _STATUS_OFF: Final = 2
 _CUTS_OFF_ONLY: Final = re.compile(r'<action\s+name="on"[^>]*\sautomatic="1"')
-"""In the metadata of agents that leave the node running: it is to be let in again when it boots."""
+"""Matches the metadata of agents that leave the node running, and therefore unfence it when it boots."""
 
 # The agents' common library (fencing.py) logs to standard error, and ends with this advice.
 _PREFIX: Final = re.compile(r"\d{4}-\d\d-\d\d [\d:,]+ [A-Z]+: |(?:ERROR|WARNING):root:")
@@ -36,7 +36,7 @@ _NO_REASON: Final = "Please use '-h' for usage"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Confirmed:
-    """The node was off at some moment after the request: every incarnation known before has ended."""
+    """The node was off at some time after the request, so every earlier incarnation has ended."""
 
     node: NodeName
     reason: str
@@ -44,7 +44,7 @@ class Confirmed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Failed:
-    """No proof: the device was asked and did not do it, or contradicts its agent."""
+    """No proof: the fence agent failed or could not be run, or the device contradicts it."""
 
     node: NodeName
     reason: str
@@ -52,7 +52,7 @@ class Failed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unknown:
-    """No proof: there was no answer in time; the node may be off, or go off later."""
+    """No proof: the fence agent timed out. The node may be off, or may be switched off later."""
 
     node: NodeName
     reason: str
@@ -62,9 +62,9 @@ FenceResult = Confirmed | Failed | Unknown
 
 
 class FenceCommand:
-    """One device and its agent.
+    """A fence device and its agent.
 
-    Requests for different nodes wait for each other: few devices take two sessions.
+    Requests are serialized, even for different nodes, because few devices accept two sessions.
     """
 
     def __init__(self, device: FenceDevice, *, path: str = PATH) -> None:
@@ -72,31 +72,31 @@ class FenceCommand:
         self._path = path
         self._lock = asyncio.Lock()
         self._is_switch: bool | None = None
-        """Whether the agent ends what runs on a node; None until it has been asked."""
+        """Whether the agent powers a node off rather than isolating it; None until its metadata was read."""
 
     async def fence(self, node: NodeName) -> FenceResult:
-        """Switch a node off; takes at most ``TimeoutSec=``, and a second for killing the agent.
+        """Switch a node off. This takes at most ``TimeoutSec=``, plus a second for killing the agent.
 
-        With Action=reboot call ``restore`` once the result is settled. Cancelling kills the agent.
+        With Action=reboot, call ``restore`` after the result was handled. Cancelling kills the agent.
         """
         async with self._lock:
             return await self._fence(node)
 
     async def restore(self, node: NodeName) -> str:
-        """Switch a fenced node on again, if its device says so; return what went wrong, or nothing.
+        """Switch a fenced node on again if Action=reboot; return an error message, or an empty string.
 
-        It changes nothing about the proof.
+        A failure does not affect the proof.
         """
-        # Without verification the agent's own "reboot" has done both.
+        # With Verify=no, the agent's "reboot" action has already switched the node on.
         if self.device.action is not FenceAction.REBOOT or not self.device.is_verified:
             return ""
         async with self._lock:
             return await self._attempt("on", node)
 
     async def problem(self, node: NodeName) -> str:
-        """Ask for the state of a node that is up; return why fencing would fail, or nothing.
+        """Query the state of a running node; return why fencing it would fail, or an empty string.
 
-        A device that takes a running node for one that is off would "prove" it without switching anything.
+        A device that reports a running node as off would confirm a fencing without switching anything.
         """
         async with self._lock:
             if not await self._ask_whether_switch(node):
@@ -113,7 +113,7 @@ class FenceCommand:
         return self._describe("status", node, outcome)
 
     async def _ask_whether_switch(self, node: NodeName) -> bool:
-        """Ask the agent for its metadata, once; one that has none is taken at its word."""
+        """Return whether the agent powers nodes off, from its metadata. Without metadata, assume so."""
         if self._is_switch is None:
             outcome = await self._run("metadata", node, self._deadline())
             if isinstance(outcome, Ended):
@@ -147,7 +147,7 @@ class FenceCommand:
         return self._describe(action, node, outcome)
 
     async def _run(self, action: str, node: NodeName, deadline: float) -> Ended | Killed | str:
-        """Run the agent; a text says why it could not be started."""
+        """Run the agent. A string result is the reason why it could not be started."""
         device = self.device
         program = shutil.which(device.agent, path=self._path)
         if program is None:
@@ -189,7 +189,7 @@ class FenceCommand:
 
 
 def _last_line(text: str) -> str:
-    """Return the last line that says something, in a form that a journal takes."""
+    """Return the last informative line of the output, made printable and shortened for the journal."""
     lines = [_PREFIX.sub("", line.strip()) for line in text.splitlines()]
     told = [line for line in lines if line and not line.endswith(_NO_REASON)]
     shown = "".join(character if character.isprintable() else "?" for character in (told or [""])[-1])

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One run of a program that may hang, lie in wait, or talk without end.
+"""Runs a program that may hang, leave children behind, or produce unlimited output.
 
-Decides that it ends: after a time it is killed with all of its process group. Its output is read for as
-long as it talks, so that it cannot block, and only the last of it is kept. The exit is waited for by
-pidfd_open(2) and not by the end of the output, which a child that was left behind may hold open. Knows
-nothing of fencing.
+After a timeout, the program's whole process group is killed. Its output is read continuously, so that it
+cannot block, and only the end is kept. The exit is detected with pidfd_open(2) rather than by end-of-file,
+because a child process may keep the pipes open. Nothing here is specific to fencing.
 """
 
 import asyncio
@@ -17,17 +16,17 @@ from dataclasses import dataclass
 from typing import Final
 
 OUTPUT_BYTES_MAX: Final = 4096
-"""Of each stream, the last ones: the reason of a failure stands at the end."""
+"""How much of the end of each stream is kept. The reason for a failure is usually at the end."""
 
 _READ_BYTES: Final = 65536
 _DRAIN_READS_MAX: Final = 32
 _REAP_SEC: Final = 1.0
-"""A process in the kernel's uninterruptible sleep outlives SIGKILL; nothing else takes this long."""
+"""How long to wait after SIGKILL. Only a process in uninterruptible sleep takes longer to die."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ended:
-    """The program has ended by itself; a negative status is the signal that killed it."""
+    """The program ended before the timeout. A negative status is the signal that killed it."""
 
     status: int
     stdout: str
@@ -36,16 +35,16 @@ class Ended:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Killed:
-    """It has not ended in time and was killed; ``is_gone`` is false when even that did not end it."""
+    """The program timed out and was killed. ``is_gone`` is false if it survived SIGKILL."""
 
     is_gone: bool
 
 
 async def run(argv: Sequence[str], *, stdin: str, environment: Mapping[str, str],
               seconds: float, kept: int = OUTPUT_BYTES_MAX) -> Ended | Killed:
-    """Run a program for at most so many seconds; of each stream the last ``kept`` bytes are returned.
+    """Run a program for at most ``seconds``, and return the last ``kept`` bytes of each output stream.
 
-    Cancelling kills the program. Raises OSError when it cannot be started.
+    Cancelling kills the program. Raises OSError if the program cannot be started.
     """
     with contextlib.ExitStack() as stack:
         process = _start(argv, stdin, environment)
@@ -61,7 +60,7 @@ async def run(argv: Sequence[str], *, stdin: str, environment: Mapping[str, str]
         if not await _readable(watch, seconds):
             _kill(process)
             return Killed(is_gone=await _readable(watch, _REAP_SEC))
-        # It is a zombie still, so its group cannot be anyone else's.
+        # The process is still a zombie, so its process group id cannot have been reused.
         _kill(process)
         return Ended(status=process.wait(), stdout=outputs[0].drain(), stderr=outputs[1].drain())
 
@@ -79,7 +78,7 @@ class _Tail:
         asyncio.get_running_loop().add_reader(self._descriptor, self._read)
 
     def drain(self) -> str:
-        """Return what is there, also of a child that still talks."""
+        """Read the pending output and return the tail. The reads are limited, as a child may still write."""
         for _ in range(_DRAIN_READS_MAX):
             if not self._read():
                 break
@@ -100,23 +99,23 @@ class _Tail:
 
 
 def _start(argv: Sequence[str], stdin: str, environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
-    """Start a program in a session of its own; blocks for the instant of a fork and an exec."""
+    """Start a program in a new session. This blocks only for the fork and the exec."""
     with _file_of(stdin) as source:
         return subprocess.Popen(argv, stdin=source, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                 cwd="/", env=dict(environment), start_new_session=True)
 
 
 def _kill(process: subprocess.Popen[bytes]) -> None:
-    """Kill a program that has not been waited for, and all that it has left in its group."""
+    """Kill the process group of a program that has not been reaped yet."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """See to it that a program ends, whatever has happened."""
+    """Kill the program if it has not been reaped, and close its pipes."""
     if process.returncode is None:
         _kill(process)
-        # What does not die of it at once is waited for by the next one that is started.
+        # If the process does not die immediately, the next Popen() reaps it.
         process.poll()
     for stream in (process.stdout, process.stderr):
         if stream is not None:
@@ -124,7 +123,7 @@ def _end(process: subprocess.Popen[bytes]) -> None:
 
 
 async def _readable(descriptor: int, seconds: float) -> bool:
-    """Return whether a descriptor became readable within so many seconds."""
+    """Return whether a descriptor became readable within ``seconds``."""
     loop = asyncio.get_running_loop()
     ready = asyncio.Event()
     loop.add_reader(descriptor, ready.set)
@@ -139,7 +138,7 @@ async def _readable(descriptor: int, seconds: float) -> bool:
 
 @contextlib.contextmanager
 def _file_of(text: str) -> Iterator[int]:
-    """Yield a descriptor to read a text from; in memory, since there may be passwords in it."""
+    """Yield a descriptor from which the text can be read. It is a memfd, as the text may hold passwords."""
     descriptor = os.memfd_create("options", os.MFD_CLOEXEC)
     try:
         with open(descriptor, "wb", closefd=False) as file:

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""All fence devices of this machine: from a node's name to the result of fencing it.
+"""Selects the fence device for a node, and forwards requests to it.
 
-Decides nothing but which device is asked: none, one, or, when the files contradict each other, none and why.
+A request fails, with a reason, if no device or more than one device names the node.
 """
 
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ DIRECTORY: Final = "/etc/synod/fence.d/"
 
 
 class FenceRegistry:
-    """What ``load_fence`` has found, ready for use; build a new one when the files have changed."""
+    """The devices that ``load_fence`` found. Create a new registry when the files have changed."""
 
     def __init__(self, config: FenceConfig, *, path: str = PATH) -> None:
         self.config = config
@@ -27,22 +27,22 @@ class FenceRegistry:
         return not isinstance(self._find(node), Failed)
 
     async def fence(self, node: NodeName) -> FenceResult:
-        """Switch a node off by its device; see ``FenceCommand.fence``. Nothing raises."""
+        """Switch a node off; see ``FenceCommand.fence``. Failures are returned, not raised."""
         found = self._find(node)
         return found if isinstance(found, Failed) else await found.fence(node)
 
     async def restore(self, node: NodeName) -> str:
-        """Switch a fenced node on again where Action=reboot; return what went wrong, or nothing."""
+        """Switch a fenced node on again if Action=reboot; return an error message, or an empty string."""
         found = self._find(node)
         return "" if isinstance(found, Failed) else await found.restore(node)
 
     async def problem(self, node: NodeName) -> str:
-        """Return what would keep one node, which is up, from being fenced; asks its device."""
+        """Query the device of a running node; return why fencing would fail, or an empty string."""
         found = self._find(node)
         return found.reason if isinstance(found, Failed) else await found.problem(node)
 
     async def problems(self, nodes: Iterable[NodeName]) -> tuple[str, ...]:
-        """Return what would keep these nodes, which are up, from being fenced; asks their devices."""
+        """Return the configuration errors, and the result of problem() for each of these running nodes."""
         found: list[str] = list(self.config.problems)
         told = [await self.problem(node) for node in nodes]
         return (*found, *filter(None, told))

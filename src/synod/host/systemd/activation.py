@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who has PID 1 start a unit without being a user: sockets, paths, and callers on the message bus.
+"""Finds the sockets, paths and D-Bus callers that have triggered a unit's start.
 
-Knows how to find them and how to tell them that the unit does not start; when to do so is decided elsewhere.
-Source: org.freedesktop.systemd1(5); D-Bus Specification, "Message Bus Starting Services".
+This module can also send D-Bus callers an error if the unit will not start here. The caller decides when to
+do that. Source: org.freedesktop.systemd1(5); D-Bus Specification, "Message Bus Starting Services".
 """
 
 import asyncio
@@ -16,36 +16,36 @@ from synod.host.systemd.shim import AuthError, Connection, InvalidAddressError, 
 from synod.host.systemd.unitstate import unit_path
 
 ANSWER_SEC: Final = 2.0
-"""For a few messages on this machine; whoever is not answered by then waits as without us."""
+"""Ample for a few local messages. Callers that got no reply by then wait for the bus's own timeout."""
 
 _SERVICE: Final = NAME + ".Service"
 _ASKING: Final = "running"
-"""SubState of a socket or path whose unit was asked for and has not ended since."""
+"""The SubState of a socket or path that has triggered its unit, until that unit ends."""
 _DO_NOT_QUEUE: Final = 4
 _NOT_HERE: Final = "org.freedesktop.DBus.Error.ServiceUnknown"
-"""What the bus itself says of a name that nobody offers: libraries know what to make of it."""
+"""The error that the bus itself returns for a name without a provider, so client libraries handle it."""
 
 
 class Activation:
-    """Looks for whoever asked, and answers."""
+    """Finds the triggers of a unit, and rejects the D-Bus calls that wait for it."""
 
     def __init__(self, bus: Bus, *, address: str | None = None) -> None:
-        """Ask on ``bus``; answers take a connection of their own, to the system bus by default."""
+        """Use ``bus`` for queries. Errors use a separate connection, by default to the system bus."""
         self._bus = bus
         self._address = address
 
     async def askers(self, unit: UnitName) -> list[UnitName]:
-        """Return the sockets and paths that have asked for a unit and would do so again at once."""
+        """Return the sockets and paths that have triggered a unit and would immediately do so again."""
         triggers = [UnitName(str(name)) for name in await self._get(unit, UNIT, "TriggeredBy")]
         kept = [name for name in triggers if name.endswith((".socket", ".path"))]
         return [name for name in kept if await self._get(name, UNIT, "SubState") == _ASKING]
 
     async def refuse_callers(self, unit: UnitName, text: str) -> None:
-        """Answer those who wait on the message bus for the name that a service takes (BusName=).
+        """Send an error to the D-Bus callers that wait for a service's BusName=.
 
-        The bus keeps their calls for whoever comes to own the name, and would keep them until it gives up,
-        after 25 seconds. So the name is taken for the moment that an error takes; where the name's policy
-        does not let root own it, they wait.
+        The bus queues their calls for the next owner of the name, and gives up only after 25 seconds. So
+        this method owns the name just long enough to send the errors. If the bus policy does not let root
+        own the name, the callers keep waiting.
         """
         name = str(await self._get(unit, _SERVICE, "BusName")) if unit.endswith(".service") else ""
         if not name:
@@ -71,7 +71,7 @@ class Activation:
 
 
 async def _refuse(address: str | None, name: str, text: str) -> None:
-    """Own a name for as long as it takes to answer every call that waits for it."""
+    """Own a bus name until every call that is queued for it has received an error."""
     connection = Connection(address, needs_unix_fds=False)
 
     def answer(message: Message) -> Message | None:
@@ -83,7 +83,7 @@ async def _refuse(address: str | None, name: str, text: str) -> None:
         connection.add_message_handler(answer)
         await _ask(connection, "RequestName", "su", name, _DO_NOT_QUEUE)
         await _ask(connection, "ReleaseName", "s", name)
-        await _ask(connection, "GetId", "")  # once this is answered, so are the calls
+        await _ask(connection, "GetId", "")  # when this reply arrives, the queued calls have been answered
     finally:
         connection.close()
 

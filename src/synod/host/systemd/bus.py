@@ -1,14 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One connection to a message bus that never loses a call silently and comes back by itself.
+"""A connection to a message bus that reconnects automatically and never loses a call silently.
 
-It decides when a call may be sent, how long its answer may take, and what is known when there is none. It
-refuses to know what the calls mean. Every answer is one of three: a reply, a definite error (it did not
-happen) or an IndefiniteError (it may have happened). A call is definite as long as it was not handed to the
-socket.
+Every call ends with a reply, a definite error (the call had no effect) or an IndefiniteError (the outcome is
+unknown). A call that fails before it was written to the socket has a definite error. This module does not
+interpret the calls.
 
-Why a queue: dbus-daemon refuses the 129th pending reply of a connection, and both libraries destroy the
-connection when a write would block. At most CALLS_IN_FLIGHT_MAX small calls fit the socket's buffer by far.
-The libraries are used as a transport only: they forget calls that are pending, or made, after a disconnect.
+Calls are queued because dbus-daemon refuses the 129th pending reply of a connection, and both D-Bus
+libraries destroy the connection when a write would block. CALLS_IN_FLIGHT_MAX small calls fit easily into
+the socket's buffer. The libraries serve only as a transport, because they never complete calls that are
+pending at a disconnect or are made after it.
+
 Source: D-Bus Specification, "Message Protocol"; dbus-daemon(1), "limit".
 """
 
@@ -34,10 +35,10 @@ CALLS_IN_FLIGHT_MAX: Final = 32
 """Calls sent and not answered; dbus-daemon allows 128 per connection, and 32 already keep PID 1 busy."""
 
 CALLS_QUEUED_MAX: Final = 16384
-"""Calls waiting to be sent; beyond this the caller is at fault and is refused."""
+"""The limit of calls that wait to be sent. More indicate a bug in the caller, and are refused."""
 
 CALL_TIMEOUT_USEC: Final = Usec(30 * USEC_PER_SEC)
-"""From the call to its answer, waiting in the queue included. sd-bus itself gives up after 25 s."""
+"""The time from a call to its reply, including the wait in the queue. sd-bus gives up after 25 s."""
 
 CONNECT_TIMEOUT_USEC: Final = Usec(10 * USEC_PER_SEC)
 RETRY_USEC_MIN: Final = Usec(100 * USEC_PER_MSEC)
@@ -73,7 +74,7 @@ class NoSuchUnitError(NoSuchObjectError, CallError):
 
 
 class DeniedError(NotPermittedError, CallError):
-    """Definite: the bus or the peer does not let us do that."""
+    """Definite: the bus or the peer denied permission for the call."""
 
 
 class NotConnectedError(SynodError):
@@ -81,7 +82,7 @@ class NotConnectedError(SynodError):
 
 
 class OverloadedError(SynodError):
-    """Definite: too many calls wait already, or this one waited too long; it was never sent."""
+    """Definite: the queue was full, or the call timed out in the queue. It was never sent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,13 +113,13 @@ class _Call:
 
 
 class Listener(Protocol):
-    """Who uses the connection. Only resync() may wait; none of them may raise anything but a SynodError."""
+    """A user of the connection. Only resync() may wait, and the methods may raise only SynodError."""
 
     async def resync(self) -> None:
-        """Take stock: the connection is new and everything seen before may be stale."""
+        """Read all state again: the connection is new, so earlier observations may be stale."""
 
     def lost(self) -> None:
-        """Note that the connection is gone and that signals will be missed."""
+        """Handle the loss of the connection. Signals are missed until the next resync()."""
 
     def received(self, signal: Signal) -> None:
         """Handle one signal, in the order of arrival, before any reply that came after it is delivered."""
@@ -153,16 +154,16 @@ class Bus:
         return self._connection is not None
 
     def add_listener(self, listener: Listener, matches: Sequence[str] = ()) -> None:
-        """Register before run(): who is served, in this order, and the match rules of its signals."""
+        """Add a listener and its match rules. Call this before run(); listeners are called in this order."""
         self._listeners.append(listener)
         self._matches.update(dict.fromkeys(matches))
 
     async def wait_connected(self) -> None:
-        """Wait until all listeners are in step with a live connection."""
+        """Wait until the bus is connected and all listeners have resynchronized."""
         await self._connected.wait()
 
     async def run(self) -> NoReturn:
-        """Keep the connection until cancelled; a lost one is replaced after a growing pause."""
+        """Stay connected until cancelled, reconnecting with exponential backoff."""
         pause = RETRY_USEC_MIN
         while True:
             try:
@@ -180,7 +181,7 @@ class Bus:
 
     @asynccontextmanager
     async def passing(self) -> AsyncIterator["Bus"]:
-        """Lend another connection, with a name of its own, for some calls; raises NotConnectedError."""
+        """Open a temporary second connection, with its own unique name. Raises NotConnectedError."""
         other = Bus(address=self._address, timeout_usec=self._timeout_usec)
         async with AsyncExitStack() as stack:
             try:
@@ -190,7 +191,7 @@ class Bus:
             yield other
 
     async def _live(self) -> None:
-        """Connect, bring everyone in step, and return or raise when the connection ends."""
+        """Connect, resynchronize the listeners, and return or raise when the connection ends."""
         async with self._open() as ended:
             for rule in self._matches:
                 await self._call_daemon("AddMatch", rule)
@@ -201,7 +202,7 @@ class Bus:
 
     @asynccontextmanager
     async def _open(self) -> AsyncIterator[asyncio.Future[None]]:
-        """Have a connection; yield what is done when it has ended."""
+        """Open a connection, and yield a future that completes when the connection ends."""
         connection = Connection(self._address, needs_unix_fds=self._needs_unix_fds)
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_USEC / USEC_PER_SEC):
@@ -215,7 +216,7 @@ class Bus:
             connection.close()
 
     def _drop(self, connection: Connection) -> None:
-        """Fail what is pending: it was sent, so its outcome is unknown. Harmless when done twice."""
+        """Fail the pending calls, whose outcome is unknown because they were sent. This is idempotent."""
         if self._connection is not connection:
             return
         self._connection = None
@@ -246,7 +247,7 @@ class Bus:
                 future.set_result(message)
 
     async def name_owner(self, name: str) -> str | None:
-        """Return the unique name behind a well-known one, or None when nobody owns it."""
+        """Return the unique name that owns a well-known name, or None if the name has no owner."""
         try:
             return str((await self._call_daemon("GetNameOwner", name)).body[0])
         except CallError as error:
@@ -313,7 +314,7 @@ class Bus:
 
     async def _exchange(self, call: _Call) -> Message:
         try:
-            # One message at a time: what dbus-fast has to buffer it sends last in, first out.
+            # Send one message at a time, because dbus-fast sends buffered messages last in, first out.
             async with self._sending:
                 if self._connection is not call.connection:
                     raise NotConnectedError(

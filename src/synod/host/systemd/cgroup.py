@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whether any process is left in a unit's control group: the last part of the proof that a unit is stopped.
+"""Checks whether a unit's control group has processes: the last part of the proof that it has stopped.
 
-It reads the kernel's files and believes nobody else: a unit can be ``failed`` with a process alive. It
-decides nothing. Works on the unified hierarchy and on the hybrid one (systemd's own hierarchy of version 1,
-with or without a version 2 beside it), where either one counts. Source: cgroups(7), cgroup.events;
-systemd's CGROUP_DELEGATION.
+The kernel's files are read directly, because a unit can be ``failed`` while a process is still alive. Both
+the unified and the hybrid hierarchy are supported. The latter is systemd's own version 1 hierarchy, with or
+without a version 2 hierarchy beside it; a process in either makes the group populated.
+
+Source: cgroups(7), cgroup.events; systemd's CGROUP_DELEGATION.
 """
 
 import errno
@@ -18,14 +19,14 @@ GROUPED: Final = ("service", "socket", "mount", "swap", "slice", "scope")
 """Types of units that have a cgroup."""
 
 _GONE: Final = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
-"""A group that vanishes while it is read; ENODEV is the kernel's answer for a file that was already open."""
+"""The errors for a group that is removed during a read. ENODEV is returned for a file that was open."""
 
 
 def is_populated(control_group: str, root: Path = CGROUP_ROOT) -> bool:
-    """Return whether the group, or one below it, holds a process; a group that does not exist holds none.
+    """Return whether the group or a descendant has a process. A group that does not exist has none.
 
-    ``control_group`` is UnitState.control_group, such as ``/system.slice/db.service``; empty means none.
-    Raises IndefiniteError when the kernel's files cannot be read: nothing is proved then.
+    ``control_group`` is UnitState.control_group, such as ``/system.slice/db.service``, or empty if the unit
+    has no group. Raises IndefiniteError if the kernel's files cannot be read; the stop is then not proved.
     """
     if not control_group:
         return False
@@ -47,7 +48,7 @@ def _hierarchies(root: Path) -> tuple[Path, ...]:
 
 
 def _holds_process(group: Path) -> bool:
-    """Ask version 2 for its own summary; version 1 has none, so look into every group below."""
+    """Read cgroup.events on version 2. Version 1 has no such summary, so check all descendants."""
     try:
         events = _read(group / "cgroup.events")
         if events is not None:

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How long a unit takes to stop and to start on this host, from what PID 1 remembers of the last time.
+"""Estimates how long a unit takes to stop and to start here, from PID 1's time stamps of its last run.
 
-Where that is nothing, its timeouts say how long it takes at most: PID 1 gives each command of a service so
-much time, and as much again for the processes to end after the signal. Source: org.freedesktop.systemd1(5),
-"Unit Objects" and "Service Unit Objects".
+Without time stamps, the unit's timeouts give an upper bound. PID 1 applies the timeout to each command of a
+service, and once more to the processes after the stop signal. Source: org.freedesktop.systemd1(5), "Unit
+Objects" and "Service Unit Objects".
 """
 
 from collections.abc import Mapping
@@ -18,7 +18,10 @@ _STOPPING: Final = ("ExecStop", "ExecStopPost")
 
 
 def durations(properties: Mapping[str, Any]) -> Times:
-    """Read the properties of a unit object; after automatic restarts they tell of a crash, not of a stop."""
+    """Compute the durations from a unit's properties.
+
+    After an automatic restart the time stamps describe a crash rather than a stop, so they are not used.
+    """
     is_telling = not properties.get("NRestarts", 0)
     start = _between(properties, "InactiveExit", "ActiveEnter") if is_telling else None
     stop = _between(properties, "ActiveExit", "InactiveEnter") if is_telling else None
@@ -29,13 +32,17 @@ def durations(properties: Mapping[str, Any]) -> Times:
 
 
 def _between(properties: Mapping[str, Any], begin: str, end: str) -> Span | None:
-    """Return the time between two changes of state; None unless both have been, in this order."""
+    """Return the time between two state changes; None unless both happened, in this order."""
     first, last = (properties.get(f"{name}TimestampMonotonic", 0) for name in (begin, end))
     return Span(usec=Usec(last - first), is_measured=True) if 0 < first <= last else None
 
 
 def _at_most(properties: Mapping[str, Any], name: str, times: int) -> Span | None:
-    """Return a limit; mounts, sockets and swaps have one for both ways, and what has none takes no time."""
+    """Return ``times`` the timeout, or None if it is infinite.
+
+    Mounts, sockets and swaps have a single timeout for start and stop. A unit type without a timeout takes
+    no time.
+    """
     limit = properties.get(name, properties.get("TimeoutUSec", 0))
     return Span(usec=Usec(limit * times), is_measured=not limit) if limit != _INFINITY else None
 

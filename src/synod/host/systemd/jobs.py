@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which of the service manager's jobs we wait for, and how they ended.
+"""Tracks the jobs that the agent has enqueued in PID 1, and delivers their results.
 
-It pairs the job path that a call returns with the JobRemoved signal that may come before or after that
-reply, and keeps the jobs of one connection below what PID 1 can bear. It sends nothing itself. Source:
-org.freedesktop.systemd1(5), "Signals".
+The job path that a call returns is matched with the JobRemoved signal, which may arrive before or after the
+reply. The number of jobs on one connection is limited, to protect PID 1. The caller supplies the D-Bus
+calls. Source: org.freedesktop.systemd1(5), "Signals".
 """
 
 import asyncio
@@ -15,15 +15,18 @@ from synod.base.errors import IndefiniteError
 from synod.base.ids import UnitName
 
 JOBS_OUTSTANDING_MAX: Final = 200
-"""Per lane. systemd 252 adds a match rule for each job of a bus client and loses its bus at the 513th; two
-lanes of 200 stay below (400 were fine)."""
+"""The limit of unfinished jobs in each of the two lanes.
+
+systemd 252 adds a match rule for each job of a bus client, and loses its bus connection at the 513th. Two
+lanes of 200 stay below that (400 jobs worked).
+"""
 
 Enqueue = Callable[[], Awaitable[str]]
-"""A call that makes a job, and returns its path."""
+"""A call that enqueues a job and returns the job's object path."""
 
 
 class JobMissedError(IndefiniteError):
-    """A job was there and is not any more; how it ended nobody saw."""
+    """A job has ended, but its JobRemoved signal was missed, so the result is unknown."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -38,21 +41,21 @@ class JobResult:
 
     @property
     def is_done(self) -> bool:
-        """Whether the job did what it was for."""
+        """Whether the job succeeded."""
         return self.result == "done"
 
 
 @dataclass(slots=True)
 class _Lane:
-    """Jobs that are enqueued in the order in which they were asked for."""
+    """A class of jobs, urgent or normal, that are enqueued in the order of their requests."""
 
     room: int
-    """How many more of them the agent's own connection may have."""
+    """How many more jobs of this lane the agent's main connection may have."""
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     aside: int = 0
-    """Those that wait for their turn beside the lane; later ones do not pass them."""
+    """The number of jobs that wait to be enqueued on a second connection. Later jobs queue behind them."""
     calls: int = 0
-    """Those of the agent's own connection that are not answered; another connection could pass them."""
+    """The number of unanswered calls on the main connection. A second connection could overtake them."""
     answered: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def at_once(self, enqueue: Enqueue) -> str:
@@ -80,7 +83,7 @@ class _Lane:
 
 
 class Jobs:
-    """The jobs that somebody waits for."""
+    """The jobs whose results are awaited."""
 
     def __init__(self, outstanding_max: int = JOBS_OUTSTANDING_MAX) -> None:
         self._lanes = {urgent: _Lane(outstanding_max) for urgent in (False, True)}
@@ -90,16 +93,16 @@ class Jobs:
 
     @property
     def waiting(self) -> int:
-        """Number of jobs that are waited for."""
+        """The number of jobs whose results are awaited."""
         return len(self._waiting)
 
     async def run(self, enqueue: Enqueue, aside: Enqueue, *, is_urgent: bool = False) -> JobResult:
-        """Enqueue a job, and wait for its end.
+        """Enqueue a job, and wait for its result.
 
-        No job waits for the end of another one, which may be slow, or wait for this one in PID 1. When its
-        lane is full it goes by ``aside``, which takes longer and leaves no match rule behind. Urgent jobs
-        have a lane of their own. Raises what the call raises, and IndefiniteError when the job is lost from
-        view.
+        Enqueueing never waits for another job to end, because that job may be slow or be ordered after this
+        job. If the lane is full, ``aside`` is called instead of ``enqueue``; it is slower, but leaves no
+        match rule behind. Urgent jobs have their own lane. Raises the call's errors, and IndefiniteError if
+        the end of the job was missed.
         """
         lane = self._lanes[is_urgent]
         if lane.aside or not lane.room:
@@ -126,20 +129,20 @@ class Jobs:
                 self._early.clear()
             if ended is None:
                 release()
-        # Shielded: PID 1 may have merged the jobs of two callers, and one of them may give up.
+        # Shielded, because PID 1 may have merged the jobs of two callers, and either may be cancelled.
         return await asyncio.shield(shared)
 
     def removed(self, path: str, result: JobResult) -> None:
-        """Take note of a JobRemoved signal."""
+        """Handle a JobRemoved signal."""
         future = self._waiting.pop(path, None)
         if future is not None:
             future.set_result(result)
         if self._asking:
-            # Also when somebody waited: PID 1 merges jobs, so another caller's reply may name this one, too.
+            # Even if the job had a waiter: PID 1 merges jobs, so another caller's reply may name it too.
             self._early[path] = result
 
     def keep_only(self, paths: Collection[str], reason: str) -> None:
-        """Give up every job that PID 1 does not have any more: its JobRemoved was missed."""
+        """Fail every awaited job that is not in ``paths``, because its JobRemoved signal was missed."""
         for path in [path for path in self._waiting if path not in paths]:
             self._waiting.pop(path).set_exception(JobMissedError(reason))
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Rows of ListUnitsByNames: who asks in one turn of the loop shares one call.
+"""Batches the unit reads of one event loop iteration into a single call of ListUnitsByNames.
 
-A start changes a unit, its hold and its mirrors together, and a call costs three processes more than a row.
-Nobody gets a row that was asked for before he did. Source: org.freedesktop.systemd1(5).
+A start changes a unit, its hold and its mirrors together. An extra row is much cheaper than an extra call,
+which involves three processes. A caller never gets a row from a call that was sent before its request.
+Source: org.freedesktop.systemd1(5).
 """
 
 import asyncio
@@ -14,7 +15,7 @@ from synod.host.systemd.unitstate import ListedUnit, listed_unit
 
 
 class Rows:
-    """Reads units together; ``call`` asks PID 1 for some."""
+    """Reads units in batches. ``call`` sends ListUnitsByNames to PID 1."""
 
     def __init__(self, call: Callable[[list[UnitName]], Awaitable[Reply]]) -> None:
         self._call = call
@@ -22,9 +23,9 @@ class Rows:
         self._next: asyncio.Task[dict[UnitName, ListedUnit]] | None = None
 
     async def read(self, unit: UnitName) -> ListedUnit:
-        """Return the row of a unit, or of the one whose alias it is; raises as Bus.call() does.
+        """Return the row of a unit, following an alias. Raises the errors of Bus.call().
 
-        Who is cancelled takes the others of his call along: readers end together.
+        Cancelling a caller cancels its whole batch. That is acceptable because all readers end together.
         """
         self._units.append(unit)
         self._next = self._next or asyncio.get_running_loop().create_task(self._read_all())
@@ -35,5 +36,5 @@ class Rows:
         try:
             reply = await self._call(units)
         except CallError:
-            return {}  # for the sake of one of them: each asks by itself
+            return {}  # a single bad name fails the whole call, so each caller retries separately
         return {row.unit: row for row in map(listed_unit, reply.body[0])}

@@ -19,13 +19,13 @@ from synod.host.generated import Generated
 from synod.host.paths import Paths
 
 TIMEOUT_SEC: Final = 3.0
-"""The user already waits for an error message; PID 1 answers in milliseconds unless it is reloading."""
+"""Short, because the user is waiting for an error. PID 1 replies in milliseconds unless it is reloading."""
 
 
 def active_states(paths: Paths) -> dict[str, str]:
-    """Return ActiveState by unit name, sorted; of an annotated template, the instances that are loaded.
+    """Return the ActiveState of each annotated unit, sorted by name; for a template, its loaded instances.
 
-    Empty when no unit is annotated, the bus is absent, or PID 1 does not answer within TIMEOUT_SEC.
+    The result is empty if no unit is annotated, there is no bus, or PID 1 does not reply within TIMEOUT_SEC.
     """
     try:
         names = Generated(paths).units()

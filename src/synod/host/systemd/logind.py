@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Client of logind: warning of a shutdown, and locks that delay or block one.
+"""The client of logind: shutdown announcements, and inhibitor locks that delay or block a shutdown.
 
-Optional: a node without logind has neither, and nothing here may be needed for safety (``--force`` and
-direct jobs bypass it). Needs a Bus of its own made with ``needs_unix_fds=True``. Source:
-org.freedesktop.login1(5), systemd-inhibit(1).
+Safety must not depend on this module, because a node may have no logind, and ``--force`` and direct jobs
+bypass it. It needs its own Bus, created with ``needs_unix_fds=True``. Source: org.freedesktop.login1(5),
+systemd-inhibit(1).
 """
 
 import logging
@@ -38,14 +38,14 @@ class Inhibitor:
         return self._fd >= 0
 
     def release(self) -> None:
-        """Let the operation go on; harmless when done twice."""
+        """Release the lock, so that the operation continues. This is idempotent."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
 
 
 class Logind:
-    """The client; ``on_shutdown`` gets True when a shutdown is announced, False when it is called off."""
+    """The client. ``on_shutdown`` gets True when a shutdown is announced, and False when it is cancelled."""
 
     def __init__(self, bus: Bus, on_shutdown: Callable[[bool], None]) -> None:
         self._bus = bus
@@ -73,12 +73,12 @@ class Logind:
         return Inhibitor(reply.unix_fds[reply.body[0]])
 
     async def resync(self) -> None:
-        """See whether logind is there."""
+        """Check whether logind is running."""
         self._owner = await self._bus.name_owner(NAME) or ""
         _logger.debug("logind is %s", self._owner or "absent")
 
     def lost(self) -> None:
-        """Note that announcements will be missed; locks stay held."""
+        """Handle the loss of the connection. Announcements are missed, but locks stay held."""
         self._owner = ""
 
     def received(self, signal: Signal) -> None:

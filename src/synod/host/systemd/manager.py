@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Client of this host's service manager: jobs, unit states, and what happens to it.
+"""The client of this host's service manager: jobs, unit states, and events such as reload and shutdown.
 
-It translates; it decides nothing about units. A call's D-Bus errors are raised, a job's bad end is a
-JobResult. After a lost connection, or when PID 1 re-executed itself, everything that is watched is read
-anew and only then on_connected() is called. Source: org.freedesktop.systemd1(5).
+D-Bus errors are raised as exceptions, while a failed job is returned as a JobResult. After a reconnect or a
+re-execution of PID 1, a new read of every watched unit is queued before on_connected() is called.
 
-Signals count only when they come from the owner of the name: any local user can send ours a forged one.
+Signals are accepted only from the owner of systemd's bus name, because any local user can send the agent a
+forged signal. Source: org.freedesktop.systemd1(5).
 """
 
 import asyncio
@@ -32,13 +32,13 @@ RELOAD_TIMEOUT_USEC: Final = Usec(90 * USEC_PER_SEC)
 """daemon-reload blocks PID 1 for about 0.5 ms for each loaded unit, and generators may take their 90 s."""
 
 JOB_READS_MAX: Final = 3
-"""Reads of a unit whose job ends in between, before the last one is believed without its type."""
+"""How often a unit is read if its job keeps ending mid-read. Then the state is returned without job type."""
 
 SHUTDOWN_TARGET: Final = UnitName("shutdown.target")
 DEFAULT_TARGET: Final = UnitName("default.target")
 
 _TEMPLATES: Final = ("synod-hold@", "synod-mirror@", "synod-bound@", "synod-pending@")
-"""Our own, which are always there and go by no other name."""
+"""Synod's own templates, which are always installed and have no aliases."""
 
 _logger = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ class Manager:
         self._rows = Rows(lambda units: self._call("ListUnitsByNames", "as", units))
         self._watches = Watches(self._watched_state, observer.on_unit_changed)
         self._proper: set[UnitName] = set()
-        """Units that were seen to load from a file of their own name: they need not be loaded for that."""
+        """Units known to have a fragment of their own name, so no load is needed to rule out an alias."""
         self._owner = ""
         self._recheck = asyncio.Event()
         self._needs_resync = False
@@ -63,7 +63,7 @@ class Manager:
         bus.add_listener(self, MATCHES)
 
     async def run(self) -> None:
-        """Serve until cancelled. The bus is run by its owner."""
+        """Run the background tasks until cancelled. The caller runs the bus separately."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watches.run(), name="unit-watches")
             tasks.create_task(self._keep_checked(), name="manager-checks")
@@ -73,9 +73,10 @@ class Manager:
     async def start_unit(self, unit: UnitName, mode: str = "replace", *, urgent: bool = False) -> JobResult:
         """Start a unit and wait for the job.
 
-        Beyond 200 jobs at a time they are enqueued one by one; an ``urgent`` one, which others wait for (a
-        mirror, a stop), passes the rest. Raises as Bus.call() does, NoSuchUnitError included;
-        IndefiniteError when the job's end was missed. A job has no time limit but the unit's own.
+        Beyond 200 unfinished jobs, further jobs are enqueued one by one. An ``urgent`` job, such as a stop
+        or a mirror's start, overtakes them because other jobs wait for it. Only the unit's own timeouts
+        limit the job. Raises the errors of Bus.call(), including NoSuchUnitError, and IndefiniteError if the
+        end of the job was missed.
         """
         return await self._run_job("StartUnit", unit, mode, urgent=urgent)
 
@@ -99,8 +100,8 @@ class Manager:
             return str((await self._call(member, "ss", unit, mode)).body[0])
 
         async def aside() -> str:
-            await self.ping()  # what was asked for before has arrived
-            async with self._bus.passing() as bus:  # PID 1 drops its match rule when the caller is gone
+            await self.ping()  # ensures that PID 1 has received the earlier calls
+            async with self._bus.passing() as bus:  # PID 1 drops its match rule when the caller disconnects
                 return str((await self._call(member, "ss", unit, mode, bus=bus)).body[0])
 
         return await self._jobs.run(enqueue, aside, is_urgent=urgent)
@@ -110,7 +111,7 @@ class Manager:
         await self._call("RefUnit", "s", unit)
 
     async def unref_unit(self, unit: UnitName) -> None:
-        """Let PID 1 forget a unit again when it does nothing."""
+        """Release the reference, so that PID 1 may unload the unit when it is inactive."""
         await self._call("UnrefUnit", "s", unit)
 
     async def properties(self, unit: UnitName) -> Mapping[str, Any]:
@@ -127,7 +128,7 @@ class Manager:
         return int(await self._property(path_of(unit), UNIT, "ActiveExitTimestampMonotonic"))
 
     async def unit_state(self, unit: UnitName) -> UnitState:
-        """Return the state of a unit, loading it when needed; ``load_state`` tells whether it exists."""
+        """Return the state of a unit, loading it if necessary. ``load_state`` shows whether it exists."""
         path = path_of(unit)
         for _ in range(JOB_READS_MAX):
             properties = await self._properties(path)
@@ -137,21 +138,22 @@ class Manager:
             try:
                 return unit_state(properties, job_type=await self._job_type(job_path))
             except NoSuchUnitError:
-                continue  # the job ended in between: the snapshot is old
+                continue  # the job has ended meanwhile, so the snapshot is stale
         return unit_state(properties)
 
     async def unit_files(self, unit: UnitName) -> tuple[str, ...]:
-        """Return the files that a unit is made of, its drop-ins last; nothing when it cannot be loaded.
+        """Return a unit's fragment and drop-ins, or an empty tuple if the unit cannot be loaded.
 
-        For other properties PID 1 searches all unit directories: 8 ms for each of 1,000 units. Nor is it to
-        load the unit for each of these anew, with all that it names.
+        Only these properties are read, because for some others PID 1 searches all unit directories, which
+        takes 8 ms per unit with 1,000 units. A reference keeps PID 1 from loading the unit and its
+        dependencies again for each property.
         """
         path = path_of(unit)
         try:
             await self.ref_unit(unit)
         except CallError:
             if await self._property(path, UNIT, "LoadState") != "loaded":
-                return ()  # there is none, it is masked, or has a bad setting
+                return ()  # the unit does not exist, is masked, or has a bad setting
             raise
         try:
             return await self.loaded_files(unit)
@@ -159,14 +161,14 @@ class Manager:
             await self.unref_unit(unit)
 
     async def loaded_files(self, unit: UnitName) -> tuple[str, ...]:
-        """Return the same of a unit that is loaded; after a reference PID 1 would look for garbage."""
+        """Like unit_files(), for a loaded unit. Takes no reference, whose release would start PID 1's GC."""
         fragment = await self._property(path_of(unit), UNIT, "FragmentPath")
         if fragment.endswith(f"/{unit}"):
             self._proper.add(unit)
         return (fragment, *await self._property(path_of(unit), UNIT, "DropInPaths")) if fragment else ()
 
     async def fresh_state(self, unit: UnitName) -> UnitState:
-        """Return the state of a unit, as unit_state() does; of a watched one in order with its reports."""
+        """Like unit_state(), but for a watched unit the result is ordered with the reported states."""
         watched = await self._watches.fresh(unit)
         return watched if watched is not None else await self.unit_state(unit)
 
@@ -176,7 +178,7 @@ class Manager:
         return tuple(listed_unit(row) for row in reply.body[0])
 
     async def ping(self, timeout_usec: Usec | None = None) -> None:
-        """Return when PID 1 itself answered."""
+        """Return when PID 1 itself has replied to a ping."""
         await self._bus.call(
             destination=NAME,
             path=PATH,
@@ -202,10 +204,11 @@ class Manager:
         return state.active_state in ("active", "activating") or state.job_type == "start"
 
     async def boot_is_over(self) -> bool:
-        """Whether the boot transaction is done: once over, it stays over.
+        """Return whether the boot transaction has finished. Once true, the result stays true.
 
-        It is when default.target has no job any more (our own jobs may keep SystemState at ``starting``),
-        or when startup once finished, because then its job belongs to a later ``isolate``.
+        It has finished when default.target has no job. SystemState is not used, because Synod's own jobs may
+        keep it at ``starting``. It has also finished if PID 1 has recorded the end of startup; a job of
+        default.target then belongs to a later ``isolate``.
         """
         if not self._is_boot_over:
             finished = await self._property(PATH, MANAGER, "FinishTimestampMonotonic")
@@ -216,10 +219,10 @@ class Manager:
         return self._is_boot_over
 
     def watch(self, unit: UnitName) -> None:
-        """Report this unit's state now and whenever it changes; an alias is followed.
+        """Report this unit's state now and whenever it changes. An alias is followed.
 
-        What is reported of an inactive unit without a job is its name, the three states and its last
-        cgroup, where processes may be left.
+        For an inactive unit without a job, the report has only the name, the load, active and sub states,
+        and the last cgroup, in which processes may be left.
         """
         self._watches.add(unit)
 
@@ -229,18 +232,18 @@ class Manager:
         self._proper.discard(unit)
 
     def last_state(self, unit: UnitName) -> UnitState | None:
-        """Return what was reported last of a watched unit, or None."""
+        """Return the last reported state of a watched unit, or None."""
         return self._watches.last(unit)
 
     async def _watched_state(self, unit: UnitName) -> UnitState:
-        """Read the state of a watched unit by the smallest questions that answer it, and load nothing.
+        """Read the state of a watched unit with the cheapest calls, and avoid loading the unit.
 
-        PID 1 forgets a unit that does nothing. To load it anew is to load all that it names, and what that
-        names: 10 to 100 ms in a chain of 20, during which nothing is started.
+        PID 1 unloads inactive units. Loading a unit again also loads its dependencies, recursively. That
+        takes 10 to 100 ms for a chain of 20 units, during which PID 1 starts nothing.
         """
         last = self._watches.last(unit)
         group = last.control_group if last is not None else ""
-        # Else the first read follows an alias; and what was masked may not be any more.
+        # The first read has to load a unit that may be an alias. A masked unit may have been unmasked.
         is_proper = unit.startswith(_TEMPLATES) or unit in self._proper
         is_known = is_proper if last is None else last.load_state == "loaded"
         if is_known and not self._watches.is_loaded(unit) and not await self._is_loaded(unit):
@@ -252,7 +255,7 @@ class Manager:
             return row.state(group)
         if row.is_running or row.active_state == "deactivating":
             group = await self._control_group(row.unit)
-            # One that has ended meanwhile may have left processes in a group that is not known yet.
+            # A unit that has just ended may have left processes in a group that is not known yet.
             if group or row.is_without_processes or unit.startswith(_TEMPLATES):
                 return row.state(group)
         state = await self.unit_state(unit)
@@ -324,10 +327,10 @@ class Manager:
     # Listener
 
     async def resync(self) -> None:
-        """Subscribe, and look at everything again."""
+        """Subscribe to PID 1's signals, and read all state again."""
         self._owner = await self._bus.name_owner(NAME) or ""
         if not self._owner:
-            return  # NameOwnerChanged will tell
+            return  # NameOwnerChanged will trigger another resync
         try:
             await self._call("Subscribe", "")
         except CallError as error:
@@ -342,7 +345,7 @@ class Manager:
         self._observer.on_connected()
 
     def lost(self) -> None:
-        """Give up all jobs."""
+        """Fail all awaited jobs, and report the disconnect."""
         was_known, self._owner = bool(self._owner), ""
         self._jobs.keep_only((), "the connection to the service manager was lost before the job ended")
         if was_known:
@@ -356,7 +359,7 @@ class Manager:
             return
         elif signal.interface == PROPERTIES:
             state, sub = (plain(signal.body[1].get(key, "")) for key in ("ActiveState", "SubState"))
-            # It is "activating" then, and nothing runs: the second one may be about to skip it.
+            # In these sub states the unit is "activating" but not running; ExecCondition= may still skip it.
             is_restarting = sub.startswith("auto-restart") or sub == "condition"
             has_job = "Job" in signal.body[1] and job_of(signal.body[1])[0] != 0
             self._watches.changed(signal.path, state, is_restarting=is_restarting, has_job=has_job)
@@ -381,7 +384,7 @@ class Manager:
             self._observer.on_job_removed(job)
             is_canceled = self._is_stopping and job.unit == SHUTDOWN_TARGET
             if is_canceled or (not self._is_boot_over and job.unit.endswith(".target")):
-                self._recheck.set()  # the default target goes by any name, and few targets end before it
+                self._recheck.set()  # the default target can have any name, and few targets finish before it
         elif member == "Reloading":
             self._observer.on_reloading(bool(body[0]))
         elif member == "StartupFinished" or (member == "JobNew" and body[2] == SHUTDOWN_TARGET):

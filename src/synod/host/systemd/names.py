@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the service manager is called on the bus, and the signals of it that are listened to.
+"""The D-Bus names of the service manager, and the match rules for its signals.
 
 Source: org.freedesktop.systemd1(5); the D-Bus specification, "Match Rules".
 """

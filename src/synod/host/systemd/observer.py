@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the client of the service manager tells its owner."""
+"""The callbacks through which Manager reports events to its owner."""
 
 from typing import Protocol
 
@@ -9,31 +9,31 @@ from synod.host.systemd.unitstate import UnitState
 
 
 class Observer(Protocol):
-    """Who is told. Nothing here may wait; an exception from on_unit_changed() ends run()."""
+    """Receives Manager's events. No method may block; an exception from on_unit_changed() ends run()."""
 
     def on_connected(self) -> None:
-        """Take note: signals flow from now on, and every watched unit will be reported anew."""
+        """Handle a new connection: signals arrive from now on, and every watched unit is reported again."""
 
     def on_disconnected(self) -> None:
-        """Take note: PID 1 is out of sight, jobs that were waited for end as unknown."""
+        """Handle the loss of the connection to PID 1. The results of awaited jobs may be unknown."""
 
     def on_unit_changed(self, unit: UnitName, state: UnitState) -> None:
-        """Take the state of a watched unit, the first one and every different one."""
+        """Handle the first state of a watched unit, and every change of it."""
 
     def on_job_new(self, unit: UnitName) -> None:
-        """Note that any unit of this host has got a job, of whatever type."""
+        """Handle a new job, of any type, for any unit of this host."""
 
     def on_job_removed(self, job: JobResult) -> None:
-        """Take the end of any job on this host."""
+        """Handle the end of any job on this host."""
 
     def on_reloading(self, is_reloading: bool) -> None:
-        """Note that daemon-reload began (True) or ended (False)."""
+        """Handle the beginning (True) or the end (False) of a daemon-reload."""
 
     def on_boot_over(self) -> None:
-        """Note that the boot transaction is done, once."""
+        """Handle the end of the boot transaction. This is called only once."""
 
     def on_stopping(self) -> None:
-        """Note that this host shuts down."""
+        """Handle the beginning of this host's shutdown."""
 
     def on_staying(self) -> None:
-        """Note that it does not: somebody has cancelled the shutdown."""
+        """Handle the cancellation of the shutdown."""

@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The only module that imports a D-Bus library: dbus-fast, or dbus-next where that is all there is.
+"""Imports the asynchronous D-Bus library: dbus-fast, or its predecessor dbus-next as a fallback.
 
-Both offer the same low-level names; everything above uses only those re-exported here. It knows no systemd
-and holds no state. ``SYNOD_DBUS=next`` selects the predecessor, for tests. Measured differences:
-python-dbus-next spends ten times the CPU on signals, and neither fails a call that is made after a
-disconnect (see bus.py).
+Both offer the same low-level names, and other modules use only those that are re-exported here.
+``SYNOD_DBUS=next`` selects dbus-next, for tests. In measurements, dbus-next needs ten times the CPU time for
+signals. Neither library fails a call that is made after a disconnect (see bus.py).
 """
 
 import asyncio
@@ -47,16 +46,16 @@ _AUTH_LINE_BYTES_MAX = 4096
 
 
 class Connection(MessageBus):
-    """A message bus connection that notices a bus which closes during authentication.
+    """A message bus connection that detects when the bus closes it during authentication.
 
-    Both libraries read the handshake until a line ends and take end-of-file for "nothing yet": they then
-    spin without ever yielding, which stops the whole event loop. dbus-daemon closes at once when it is full
-    or going down.
+    Both libraries read the handshake until a line ends, and treat end-of-file as "no data yet". They then
+    spin without yielding, which blocks the whole event loop. dbus-daemon closes a connection immediately
+    when it has too many or is shutting down.
     """
 
     def __init__(self, address: str | None, *, needs_unix_fds: bool) -> None:
         """Open the socket of ``address``, by default the system bus; raises OSError."""
-        library: Any = super()  # whose releases differ in what they annotate
+        library: Any = super()  # Any, because the library's releases differ in their type annotations
         try:
             library.__init__(bus_address=address, bus_type=BusType.SYSTEM, negotiate_unix_fd=needs_unix_fds)
         except OSError:
@@ -68,7 +67,7 @@ class Connection(MessageBus):
         self.ended.add_done_callback(_observe)
 
     def send(self, msg: Message) -> Any:
-        """Send a message; return a future that is done when it was written, or never will be."""
+        """Send a message; return a future that completes when the write has succeeded or failed."""
         library: Any = super()
         written = library.send(msg)
         written.add_done_callback(_observe)
@@ -97,7 +96,7 @@ class Connection(MessageBus):
 
 
 def _observe(future: asyncio.Future[None]) -> None:
-    """Fetch the error of a write or of the connection: the disconnection is what gets reported."""
+    """Retrieve a future's exception, so that asyncio does not log it. The disconnect is reported instead."""
     if not future.cancelled():
         future.exception()
 

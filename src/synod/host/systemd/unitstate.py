@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the service manager says about one unit, as one frozen value.
+"""Converts the D-Bus properties of a unit into an immutable UnitState, and unit names into object paths.
 
-It translates D-Bus properties and object paths and decides nothing. Source: org.freedesktop.systemd1(5),
-"Unit Objects", "Service Unit Objects" and "Job Objects".
+Source: org.freedesktop.systemd1(5), "Unit Objects", "Service Unit Objects" and "Job Objects".
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,10 +20,10 @@ UNIT_PATH_PREFIX: Final = "/org/freedesktop/systemd1/unit/"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnitState:
-    """A snapshot that PID 1 took in one piece; only ``job_type`` is read a moment later."""
+    """An atomic snapshot of a unit in PID 1. Only ``job_type`` is read a moment later."""
 
     unit: UnitName
-    """Canonical name, which differs from the one asked for when that is an alias."""
+    """The canonical name, which differs from the requested name if that is an alias."""
 
     load_state: str
     """``loaded``, ``not-found``, ``masked``, ``error``, ``bad-setting``, ..."""
@@ -51,15 +50,17 @@ class UnitState:
     """Path below the cgroup root, empty when there is none; see cgroup.py."""
 
     need_daemon_reload: bool
-    """The files on disk are newer than what is loaded: this state tells the old ones."""
+    """Whether the files on disk are newer than the loaded files, which this state describes."""
 
     fragment_path: str
     drop_in_paths: tuple[str, ...]
     unit_file_state: str
 
     condition_result: bool
-    """Whether Condition...= let the last start through; also False before the first. The job of a start that
-    was skipped ends with ``done``."""
+    """Whether the conditions of the last start were met; False before the first start.
+
+    The job of a skipped start ends with ``done``.
+    """
 
     main_code: int
     """How the main process ended: 0 not yet, 1 exited, 2 killed, 3 dumped core (si_code of waitid(2))."""
@@ -68,17 +69,17 @@ class UnitState:
     """Exit status or signal number of the main process."""
 
     restarts: int
-    """Automatic restarts since the last start on request."""
+    """The number of automatic restarts since the last requested start."""
 
     state_change_usec: Usec
     """When the state last changed, on CLOCK_REALTIME, for display only; 0 for never."""
 
     jobs_done: int = field(default=0, compare=False)
-    """How many jobs of it have ended well while it was watched; that alone is no news."""
+    """The number of its jobs that succeeded while it was watched. A change of only this is not reported."""
     was_unclean: bool = field(default=False, compare=False)
-    """Whether it was left failed when it went down last, of a watched unit that is not inactive."""
+    """Whether the unit failed when it last went down. Set only for a watched unit that is not inactive."""
     has_worked: bool = False
-    """Whether the last start went well, of a watched unit that is inactive; see watches.py."""
+    """Whether the last start succeeded. Set only for a watched unit that is inactive; see watches.py."""
 
     @property
     def is_down(self) -> bool:
@@ -96,7 +97,7 @@ def brief_state(
     job_type: str = "",
     control_group: str = "",
 ) -> UnitState:
-    """Return the state of a unit of which nothing else is known, or matters."""
+    """Return a UnitState with only these fields set, for use when the others are unknown or irrelevant."""
     known = {
         "Id": unit,
         "LoadState": load_state,
@@ -108,7 +109,7 @@ def brief_state(
     return unit_state(known, job_type=job_type)
 
 
-@lru_cache(maxsize=4096)  # every signal of a job asks
+@lru_cache(maxsize=4096)  # called for every job signal
 def unit_path(unit: str) -> str:
     """Return the object path of a unit: all but letters and digits become ``_`` and two hex digits."""
     path: bytes = path_encode(UNIT_PATH_PREFIX.rstrip("/").encode(), unit.encode())
@@ -122,7 +123,7 @@ def job_of(properties: Mapping[str, Any]) -> tuple[int, str]:
 
 
 def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitState:
-    """Translate the properties of a unit object; those that its type lacks take their empty value."""
+    """Convert a unit's properties. Properties that the unit type lacks get an empty value."""
 
     def get(name: str, default: Any) -> Any:
         return plain(properties[name]) if name in properties else default
@@ -151,7 +152,7 @@ def unit_state(properties: Mapping[str, Any], *, job_type: str = "") -> UnitStat
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListedUnit:
-    """One row of ListUnits: less than a UnitState, for many units at once."""
+    """A row of ListUnits. It has fewer fields than a UnitState, but many can be read in one call."""
 
     unit: UnitName
     load_state: str
@@ -162,17 +163,17 @@ class ListedUnit:
 
     @property
     def is_running(self) -> bool:
-        """Whether the unit is up or on its way up, and not for a failure: its result says nothing then."""
+        """Whether the unit is up or starting, and not in auto-restart. Its Result is irrelevant then."""
         is_restarting = self.sub_state.startswith("auto-restart")
         return self.active_state in ("active", "reloading", "activating") and not is_restarting
 
     @property
     def is_without_processes(self) -> bool:
-        """Whether it is a target, timer or path that is up, or a oneshot that has done its work."""
+        """Whether the unit is an active target, timer or path, or a oneshot service that has exited."""
         return self.sub_state in ("active", "exited")
 
     def state(self, control_group: str) -> UnitState:
-        """Return the row as a state, with what else has to be known."""
+        """Return the row as a UnitState with the given control group."""
         return brief_state(
             self.unit,
             load_state=self.load_state,

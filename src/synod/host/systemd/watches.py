@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which units are watched, and the newest state of each, in order.
+"""Tracks the watched units, and reports the states of each unit in order.
 
-A signal only marks a unit as changed; its state is then read in one piece, so that a burst of signals costs
-one read and no state that PID 1 merely passed through is reported. Per unit there is one read at a time,
-hence the states arrive in the order in which they were true. Whoever needs a state by himself asks for it
-here as well (fresh()): a read beside this queue could bring older news after newer ones. It refuses to know
-what a state means.
+A signal only marks a unit as changed, and the state is then read as a snapshot. A burst of signals therefore
+costs one read, and states that PID 1 merely passed through are not reported. Each unit has at most one read
+in progress, so its states are reported in chronological order.
+
+Callers that need a current state must use fresh(), because a read outside this queue could deliver an older
+state after a newer state.
 """
 
 import asyncio
@@ -21,9 +22,9 @@ from synod.host.systemd.unitstate import UnitState, unit_path
 from synod.model.unit_state import DOWN_STATES, Tally
 
 READERS: Final = 8
-"""Reads under way at a time. PID 1 serves one after the other; more would only delay jobs."""
+"""The number of concurrent reads. PID 1 serves them sequentially, so more would only delay jobs."""
 START_SEC: Final = 0.1
-"""How long news of a start under way may wait. Most are over sooner, and PID 1 answers before it goes on."""
+"""How long the read of a starting unit is deferred. Most starts end sooner, and a read delays them."""
 
 _logger = logging.getLogger(__name__)
 
@@ -38,15 +39,15 @@ class _Watch:
     is_read: bool = False
     last: UnitState | None = None
     is_told: bool = False
-    """Whether ``last`` is what the observer was told last."""
+    """Whether the observer's latest information about the unit is ``last``."""
     askers: list[asyncio.Future[None]] = field(default_factory=list)
-    """Who waits for a read that has not begun."""
+    """The callers of fresh() that wait for a read that has not begun."""
     later: asyncio.TimerHandle | None = None
-    """A read that was put off."""
+    """The timer of a deferred read."""
 
     @property
     def is_starting(self) -> bool:
-        """Whether it has got a job since it was seen to be inactive."""
+        """Whether the unit has a job, and was inactive at the last read."""
         return self.has_job and self.last is not None and self.last.active_state == "inactive"
 
 
@@ -63,16 +64,16 @@ class Watches:
         self._queue: asyncio.Queue[_Watch] = asyncio.Queue()
 
     def add(self, unit: UnitName) -> None:
-        """Watch a unit, loaded or not, and report its state soon; an alias follows the unit behind it."""
+        """Watch a unit, loaded or not, and report its state soon. An alias is followed."""
         if unit not in self._watches:
             self._watches[unit] = watch = _Watch(unit)
             self._units_by_path.setdefault(unit_path(unit), []).append(unit)
             self._enqueue(watch)
 
     async def fresh(self, unit: UnitName) -> UnitState | None:
-        """Return the state of a watched unit, read after this call began and reported if it differs.
+        """Return the state of a watched unit, from a read that began after this call. A change is reported.
 
-        None when the unit is not watched (any more). Raises what the read raises.
+        Returns None if the unit is not watched, or no longer watched. Raises the errors of the read.
         """
         watch = self._watches.get(unit)
         if watch is None:
@@ -81,11 +82,11 @@ class Watches:
         watch.askers.append(asker)
         self._enqueue(watch)
         await asker
-        # Not what that read brought: a later one may have been reported before this line runs.
+        # Return the latest state: a later read may have been reported before this line runs.
         return self.last(unit)
 
     def remove(self, unit: UnitName) -> None:
-        """Stop watching; a read under way is not reported any more."""
+        """Stop watching a unit. The result of a read in progress is not reported."""
         watch = self._watches.pop(unit, None)
         if watch is not None:
             _answer(watch.askers, None)
@@ -110,18 +111,18 @@ class Watches:
             self._stir(self._watches[unit])
 
     def is_loaded(self, unit: UnitName) -> bool:
-        """Whether the last signals showed a unit up, or about to start: PID 1 does not forget it then."""
+        """Return whether the last signals showed the unit up or about to start, so that it is loaded."""
         watch = self._watches.get(unit)
         return watch is not None and (watch.was_up or watch.is_starting)
 
     def job_new(self, unit: UnitName) -> None:
-        """Note a job: of a unit that PID 1 has loaded for it no other signal tells before it runs."""
+        """Note a new job. If PID 1 loaded the unit for this job, no other signal comes before it runs."""
         for name in self._units_by_path.get(unit_path(unit), ()):
             self._watches[name].has_job = True
             self._stir(self._watches[name])
 
     def job_removed(self, unit: UnitName, result: str) -> None:
-        """Note how a start ended: PID 1 forgets a unit that has done its work, and that it has."""
+        """Note a job's result, because PID 1 unloads a finished unit and then no longer has the result."""
         for name in self._units_by_path.get(unit_path(unit), ()):
             self._watches[name].has_job = False
             self._watches[name].tally.job_removed(result)
@@ -133,7 +134,7 @@ class Watches:
             watch.tally.was_skipped()
 
     def resync(self) -> None:
-        """Read and report everything again: signals were missed."""
+        """Read and report every unit again, because signals were missed."""
         for watch in self._watches.values():
             watch.is_told = watch.has_job = False
             self._enqueue(watch)
@@ -154,7 +155,7 @@ class Watches:
                 self._queue.put_nowait(watch)
 
     async def run(self) -> None:
-        """Read what changed until cancelled; an error in ``report`` ends it."""
+        """Read changed units until cancelled. An exception from ``report`` ends this task."""
         async with asyncio.TaskGroup() as tasks:
             for number in range(READERS):
                 tasks.create_task(self._reader(), name=f"unit-reader-{number}")
@@ -177,7 +178,7 @@ class Watches:
                     self._queue.put_nowait(watch)
 
     def _failed(self, watch: _Watch, error: SynodError) -> None:
-        watch.is_told = False  # whoever asked has an error for an answer: the next state is news, old or new
+        watch.is_told = False  # callers got an error, so report the next state even if unchanged
         if isinstance(error, NotConnectedError):
             return  # resync() follows
         if isinstance(error, CallError):
@@ -199,7 +200,7 @@ class Watches:
         if state.active_state == "inactive":
             state = replace(state, condition_result=tally.has_run, has_worked=tally.has_worked)
         elif tally.jobs_done or tally.was_unclean:
-            # The job that a state shows is not among those that are done, if it has ended since.
+            # If the state shows a job, do not count that job as done, even if it has ended since the read.
             done = done_before if state.job_id else tally.jobs_done
             state = replace(state, jobs_done=done, was_unclean=tally.was_unclean)
         if state.unit and state.unit != watch.unit:
@@ -217,7 +218,7 @@ class Watches:
 def _answer(askers: list[asyncio.Future[None]], failure: SynodError | None) -> None:
     for asker in askers:
         if asker.done():
-            continue  # its owner gave up
+            continue  # the caller was cancelled
         if failure is not None:
             asker.set_exception(failure)
         else:
