@@ -91,7 +91,7 @@ def test_empty_assignments_reset():
         (LEAST + "PortMap=a_b:1\n", ":4: [Device] PortMap=: 'a_b:1' is not NODE:PORT"),
         (LEAST + "PortMap=a:1 b:1\n", ":4: [Device] PortMap=: port '1' is given to both 'a' and 'b'"),
         (LEAST + "TimeoutSec=soon\n", ":4: [Device] TimeoutSec=: 'soon' is not a time span"),
-        (LEAST + "TimeoutSec=0\n", ":4: [Device] TimeoutSec=: a time span above 0"),
+        (LEAST + "TimeoutSec=0\n", ":4: [Device] TimeoutSec=: write a time span above 0"),
         (LEAST + "Action=kill\n", ":4: [Device] Action=: 'kill' is not one of off, reboot"),
         (LEAST + "Verify=maybe\n", ":4: [Device] Verify=: 'maybe' is neither yes nor no"),
         (LEAST + "[Options]\naction=on\n", ":5: [Options] action=: Synod sets this option"),

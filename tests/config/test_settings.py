@@ -132,7 +132,7 @@ def test_unknown_names_warn_with_their_place(tmp_path):
 @pytest.mark.parametrize(
     ("text", "place"),
     [
-        ("[Cluster]\nLeaseSec=4999ms\n", ":2: [Cluster] LeaseSec=: a time span from 5s to 5min"),
+        ("[Cluster]\nLeaseSec=4999ms\n", ":2: [Cluster] LeaseSec=: write a time span from 5s to 5min"),
         ("[Cluster]\nLeaseSec=infinity\n", ":2: [Cluster] LeaseSec=: "),
         ("[Cluster]\nPort=0\n", ":2: [Cluster] Port=: "),
         ("[Cluster]\n\nAddress=here\n", ":3: [Cluster] Address=: "),

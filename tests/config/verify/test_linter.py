@@ -235,7 +235,7 @@ def test_not_found(code, tmp_path):
         (
             "Instances=2\nNodes=x y\nAvoidNodes=x",
             "too-few-nodes",
-            "Instances=2, and Nodes= and AvoidNodes= leave 1",
+            "Instances=2 needs more nodes than the 1 that Nodes= and AvoidNodes= allow",
         ),
         ("AvoidNodes=x\nPrefer=x:1", "no-effect", "Prefer=x:1 has no effect: AvoidNodes= lists that node"),
         ("LossPolicy=stop", "no-effect", "LossPolicy= has no effect without Ticket="),
