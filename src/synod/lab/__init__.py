@@ -1,2 +1,6 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Throw-away clusters of real systemd nodes on one machine; synod.lab.cluster.Lab is the interface."""
+"""Disposable clusters of real systemd nodes on a single machine, for ``synodctl lab``, tests and the demo.
+
+Start reading at cluster.py: its class Lab is the interface. machine.py, network.py, cgroup.py and rootfs.py
+each provide a part of a node, and fence.py is a simulated power switch. Everything here requires root.
+"""

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One control group per node, synod-lab/LAB/NODE: by it everything that a node runs is found and killed.
+"""The control group of each node, synod-lab/LAB/NODE, through which its processes are found and killed.
 
-It survives a crash of the lab, and a process cannot leave it unnoticed. ``machine`` below it holds the
-node proper, ``runner`` the process that watches it. Works on the unified and on the hybrid layout of
-cgroups(7); sets no limits.
+A control group survives a crash of the lab, and a process cannot leave it unnoticed. The subgroup
+``machine`` contains the node itself, and ``runner`` contains the process that supervises it. Both the
+unified and the hybrid layout of cgroups(7) are supported. No resource limits are set.
 """
 
 import contextlib
@@ -16,7 +16,7 @@ from synod.lab.process import LabError, wait_until
 _HIERARCHIES = (Path("/sys/fs/cgroup/systemd"), Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup"))
 _ROOT = "synod-lab"
 _KILL_SEC = 10.0
-"""A process in the kernel's uninterruptible sleep outlives SIGKILL; nothing else takes this long."""
+"""The time to wait for killed processes. Only a process in uninterruptible sleep takes this long."""
 
 
 def _mounted() -> tuple[Path, ...]:
@@ -24,7 +24,7 @@ def _mounted() -> tuple[Path, ...]:
 
 
 def make(group: str) -> tuple[Path, ...]:
-    """Create the group in each hierarchy; a process joins it by writing its pid to the files returned."""
+    """Create the group in each hierarchy; return the files to which a process writes its PID to join it."""
     files = tuple(root / group / "cgroup.procs" for root in _mounted())
     for file in files:
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -32,26 +32,29 @@ def make(group: str) -> tuple[Path, ...]:
 
 
 def names() -> tuple[str, ...]:
-    """Return the labs that have a control group, sorted."""
+    """Return the sorted names of the labs that have a control group."""
     return tuple(sorted({path.name for root in _mounted() if root.is_dir() for path in root.iterdir()
                          if path.is_dir()}))
 
 
 def members(group: str) -> tuple[int, ...]:
-    """Return the host's pids of everything in the group and below it, sorted."""
+    """Return the sorted host PIDs of all processes in the group and its subgroups."""
     return tuple(sorted({int(pid) for root in _mounted() for directory in _tree(root / group)
                          for pid in _read(directory / "cgroup.procs").split()}))
 
 
 def destroy(group: str) -> None:
-    """Kill everything in the group and below it at once, then remove the group; absent groups are fine."""
-    # Both in one loop: until the group is removed, a process that is just starting may still join it.
+    """Kill all processes in the group and its subgroups, and remove the group if it exists.
+
+    Raises LabError if a process survives for _KILL_SEC.
+    """
+    # Kill and remove in the same loop, because a starting process can join the group until it is removed.
     if not wait_until(lambda: not _kill(group) and _remove(group), timeout=_KILL_SEC):
         raise LabError(f"cannot kill the processes {members(group)} of '{group}'; check their state with ps")
 
 
 def remove_root() -> None:
-    """Remove the common parent when no lab is left."""
+    """Remove the parent group of all labs, if it is empty."""
     for root in _mounted():
         with contextlib.suppress(OSError):
             root.rmdir()
@@ -59,7 +62,7 @@ def remove_root() -> None:
 
 def _kill(group: str) -> tuple[int, ...]:
     for root in _mounted():
-        # One write that no fork can outrun (Linux 5.14); the signals below serve the v1 hierarchy.
+        # cgroup.kill (Linux 5.14) does not race with fork(2). The signals below are for the v1 hierarchy.
         with contextlib.suppress(OSError):
             (root / group / "cgroup.kill").write_text("1", encoding="ascii")
     remaining = members(group)
@@ -83,7 +86,7 @@ def _tree(top: Path) -> list[Path]:
 
 
 def _read(path: Path) -> str:
-    # The process or the group may end at any moment.
+    # The group may be removed at any moment.
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:

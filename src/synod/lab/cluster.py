@@ -1,9 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A throw-away cluster of real systemd nodes on this machine: the interface of the lab.
+"""The interface of the lab: a disposable cluster of real systemd nodes on this machine.
 
-Each node is a systemd-nspawn(1) container with its own disk, network namespace and control group, joined
-by a bridge that nothing else is connected to. Decides the order of the steps; what a step does is in the
-other modules.
+Each node is a systemd-nspawn(1) container with its own disk, network namespace and control group. The nodes
+are connected by an isolated bridge. This module orders the steps, and the other modules implement them.
 """
 
 import contextlib
@@ -32,9 +31,11 @@ _BOOTED = ("running", "degraded")
 
 
 class Lab:
-    """One lab, by its name; as a context manager it goes down with its block, or with the process.
+    """A lab, identified by its name.
 
-    Every method raises SynodError with one line of text, and waits for a bounded time only.
+    As a context manager, it removes the lab that up() created when the block ends. If the process dies
+    first, the lab becomes an orphan (remains.py). The methods raise SynodError with a one-line message, and
+    every wait has a timeout.
     """
 
     def __init__(self, name: str = "synod", *, directory: Path = DIRECTORY) -> None:
@@ -43,11 +44,11 @@ class Lab:
         self._directory = directory
         self._owner: Identity | None = None
         self._is_ours = False
-        """Whether up() of this object made the lab: only then may leaving the context take it down."""
+        """Whether this object's up() created the lab. Only then does leaving the context remove it."""
 
     @classmethod
     def attach(cls, name: str = "synod") -> Self:
-        """Return the lab of that name that is up; another process may have made it."""
+        """Return an existing lab, which another process may have created. Raises NoSuchObjectError."""
         lab = cls(name)
         lab._directory = Path(lab.state.directory)
         return lab
@@ -63,16 +64,16 @@ class Lab:
 
     @property
     def state(self) -> state.LabState:
-        """What is on record: node names, addresses, cuts."""
+        """The lab's recorded state: node names, addresses and network cuts."""
         return state.load(self.name)
 
     def up(self, nodes: int = 3, release: str = "bookworm", packages: Sequence[str] = (),
            deb: Path | None = None, on_reset: str = "stay") -> None:
-        """Make ``node1`` to ``nodeN`` and wait until all have booted; on failure nothing is left.
+        """Create ``node1`` to ``nodeN``, and wait until all have booted. On failure, the lab is removed.
 
-        ``packages`` are Debian packages to have in the nodes, ``deb`` a package file of ours; ``on_reset``
-        says whether a node that resets itself does ``boot`` again or ``stay`` down. What a crashed lab of
-        the same name has left is removed first.
+        ``packages`` are additional Debian packages for the nodes, and ``deb`` is Synod's package file.
+        ``on_reset`` is ``boot`` if a node that resets itself boots again, or ``stay`` if it stays off. An
+        orphaned lab of the same name is removed first.
         """
         if not 1 <= nodes <= state.NODES_MAX:
             raise UsageError(f"a lab has 1 to {state.NODES_MAX} nodes, not {nodes}")
@@ -95,33 +96,34 @@ class Lab:
 
     def exec(self, node: str, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True,
              stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """Run a program as root in a node and return its output; ``timeout`` is in seconds.
+        """Run a program as root in a node, and return its status and output. ``timeout`` is in seconds.
 
-        With ``check`` an exit status other than 0 is an error that shows the last line of standard error.
+        Raises TimedOutError after the timeout. With ``check``, a non-zero exit status raises LabError with
+        the last line of the program's output.
         """
         return _communicate(self.command(node, argv), f"{node}: {argv[0]}", timeout, stdin, check=check)
 
     def popen(self, node: str, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
-        """Start a program as root in a node; it ends with the node at the latest."""
+        """Start a program as root in a node. It is killed when the node goes off."""
         return subprocess.Popen(self.command(node, argv), **options)
 
     def command(self, node: str, argv: Sequence[str]) -> tuple[str, ...]:
-        """Return the command line that runs ``argv`` in a node, or ``outside``, for exec(3) and the like."""
+        """Return the host command line that runs ``argv`` in a node or in ``outside``."""
         if node == OUTSIDE:
             return machine.host_command(self.state, OUTSIDE, argv)
         return machine.enter_command(self.pid(node), argv)
 
     def outside(self, argv: Sequence[str], *, timeout: float = 60.0, check: bool = True,
                 stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """Run a program of this machine as a client on the lab's network, at the address ``outside``."""
+        """Run a host program as a client on the lab's network, with the address of ``outside``."""
         return self.exec(OUTSIDE, argv, timeout=timeout, check=check, stdin=stdin)
 
     def outside_popen(self, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
-        """Start a program of this machine as a client on the lab's network; it is the caller's to end."""
+        """Start a host program as a client on the lab's network. The caller must terminate it."""
         return self.popen(OUTSIDE, argv, **options)
 
     def write(self, node: str, path: str, text: str) -> None:
-        """Write a file in a node, whether it is on or off; missing directories are made."""
+        """Write a file in a node, whether the node is on or off. Missing directories are created."""
         leader = self._leader(node)
         argv, what = ("sh", "-c", _WRITE, "sh", path), f"write {path} on {node}"
         if leader is not None:
@@ -131,18 +133,18 @@ class Lab:
                               what=what, timeout=_WRITE_SEC, stdin=text)
 
     def pid(self, node: str) -> int:
-        """Return the pid, on this machine, of the node's init process."""
+        """Return the host PID of the node's init process. Raises LabError if the node is off."""
         leader = self._leader(node)
         if leader is None:
             raise LabError(f"{node} is off; try: synodctl lab boot {node}")
         return leader
 
     def is_on(self, node: str) -> bool:
-        """Return whether the node's init process runs."""
+        """Return whether the node's init process is running."""
         return self._leader(node) is not None
 
     def status(self, node: str) -> str:
-        """Return what ``systemctl is-system-running`` says in the node, ``off`` when it is off."""
+        """Return the node's ``systemctl is-system-running``, or ``off``, ``booting`` or ``unknown``."""
         leader = self._leader(node)
         if leader is None:
             return "off"
@@ -154,14 +156,14 @@ class Lab:
         return done.stdout.strip() or "booting"
 
     def kill(self, node: str) -> None:
-        """Cut the node's power: its link goes down first, so that no FIN or RST leaves; then all dies."""
+        """Cut the node's power. Its link goes down before its processes die, so no FIN or RST is sent."""
         self._check(node)
         network.cut_power_of(self.name, node)
         cgroup.destroy(machine.group(self.name, node))
 
     def boot(self, node: str, *, wait: bool = True) -> None:
-        """Switch the node on, unless it is on already; with ``wait``, wait until it has booted."""
-        # A node that has just reset itself still has a runner, which ends or boots it again.
+        """Power the node on if it is off. With ``wait``, wait until it has booted."""
+        # A node that has just reset itself still has a runner, which will either exit or boot it again.
         wait_until(lambda: self.is_on(node) or not self._is_powered(node), timeout=_SETTLE_SEC)
         if not self._is_powered(node):
             network.plug(self.state, node)
@@ -170,7 +172,7 @@ class Lab:
             self.wait_booted(node)
 
     def wait_booted(self, node: str, *, timeout: float = BOOT_SEC) -> None:
-        """Wait at most ``timeout`` seconds until systemd in the node says that it is up, degraded or not."""
+        """Wait at most ``timeout`` seconds until the node's systemd is ``running`` or ``degraded``."""
         log = machine.disk(self.state, node) / "console.log"
         if not wait_until(lambda: self.status(node) in _BOOTED or not self._is_powered(node),
                           timeout=timeout, poll=_BOOT_POLL_SEC):
@@ -180,7 +182,10 @@ class Lab:
             raise LabError(f"{node} powered off while booting; see {log}")
 
     def cut(self, source: str, target: str, *, one_way: bool = False) -> None:
-        """Drop all that goes from one node, or ``outside``, to another, and back unless ``one_way``."""
+        """Drop all traffic from ``source`` to ``target``, and in reverse unless ``one_way`` is set.
+
+        Either may be a node or ``outside``.
+        """
         for name in (source, target):
             if name != OUTSIDE:
                 self._check(name)
@@ -194,7 +199,7 @@ class Lab:
             network.apply_cuts(new)
 
     def down(self) -> None:
-        """Remove all there is of the lab, whatever state it is in; a lab that does not exist is fine."""
+        """Remove the lab, regardless of its state. It is no error if the lab does not exist."""
         remains.remove(self.name, self._directory)
 
     def _build(self) -> None:
@@ -212,7 +217,7 @@ class Lab:
             pass
 
     def _is_powered(self, node: str) -> bool:
-        """Return whether the node has a runner; while it resets itself it has one, but no init."""
+        """Return whether the node has a runner. During a reset it has a runner but no init process."""
         self._check(node)
         return bool(cgroup.members(machine.group(self.name, node)))
 
@@ -227,7 +232,7 @@ class Lab:
 
 def _communicate(argv: Sequence[str], what: str, timeout: float, stdin: str, *,
                  check: bool) -> subprocess.CompletedProcess[str]:
-    """Run a program to its end; one that takes too long is killed with its children."""
+    """Run a program until it exits. After the timeout, kill it and its children."""
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                           text=True, errors="replace", start_new_session=True) as process:
         try:

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The lab's power switch (``python3 -m synod.lab.fence LAB``): nodes ask it to switch each other off and on.
+"""The lab's power switch (``python3 -m synod.lab.fence LAB``), through which nodes fence each other.
 
-Stands on the lab's network as a real one would: at the address ``outside``, reached by TCP, so that a cut
-between a node and the outside cuts its fencing too. Off is the lab's own power loss. It runs on the host in
-a control group of the lab and ends with it. The agent fence_synod_lab is its client; everybody else lacks
-the token, which is in the lab's state directory.
+Like a real device, the switch is reached over the network: it listens on a TCP port at the address of
+``outside``. A cut between a node and ``outside`` therefore also keeps that node from fencing. "Off" is
+Lab.kill(). The switch runs on the host in a control group of the lab, and is killed with the lab.
 
-One line each way: ``TOKEN VERB [NODE]``, answered by ``ok TEXT`` or ``error TEXT``. It can be made to
-misbehave, see ``Fault``.
+The client is fence_synod_lab(8). It authenticates with a token that is stored in the lab's state directory.
+A request is the line ``TOKEN VERB [NODE]``, and the reply is ``ok TEXT`` or ``error TEXT``. Tests can inject
+a ``Fault``.
 """
 
 import contextlib
@@ -44,19 +44,19 @@ _INSTALL: Final = 'umask 077 && mkdir -p "$(dirname "$1")" && cat >"$1"'
 
 
 class Fault(StrEnum):
-    """What the switch may be made to do instead of its duty."""
+    """A malfunction of the switch that a test can inject."""
 
     LIE = "lie"
-    """It says that it has switched, and has not; asked for the status, it tells the truth."""
+    """The switch reports success without switching. Its replies to ``status`` remain correct."""
     HANG = "hang"
-    """It takes the request and never answers."""
+    """The switch accepts the request and never replies."""
     FAIL = "fail"
-    """It answers with an error."""
+    """The switch replies with an error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Switch:
-    """Where a lab's switch is and what it wants to hear."""
+    """The address, port and access token of a lab's switch."""
 
     address: str
     port: int
@@ -64,7 +64,7 @@ class Switch:
 
 
 def start(name: str) -> Switch:
-    """Start the switch of a lab that is up, unless it runs already, and return where it is."""
+    """Start the switch of an existing lab unless it is already running; return how to reach it."""
     lab = state.load(name)
     group = machine.group(name, "switch")
     if not cgroup.members(group):
@@ -81,9 +81,9 @@ def start(name: str) -> Switch:
 
 
 def install(lab: Lab, settings: str = "") -> None:
-    """Start the switch, and make it the fence device of every node, on every node that is on.
+    """Start the switch, and install it as the fence device for all nodes on every node that is on.
 
-    ``settings`` are more lines of the device's section, see synod.fence(5).
+    ``settings`` are additional lines for the [Device] section; see synod.fence(5).
     """
     switch = start(lab.name)
     text = (f"[Device]\nAgent=fence_synod_lab\nNodes={' '.join(lab.state.nodes)}\n{settings}\n"
@@ -94,7 +94,7 @@ def install(lab: Lab, settings: str = "") -> None:
 
 
 def set_fault(name: str, fault: Fault | None) -> None:
-    """Make the switch of a lab misbehave from the next request on, or not any more."""
+    """Inject a fault into a lab's switch for all following requests. None clears the fault."""
     file = _fault(name)
     if fault is None:
         file.unlink(missing_ok=True)
@@ -103,7 +103,7 @@ def set_fault(name: str, fault: Fault | None) -> None:
 
 
 def serve(name: str) -> None:
-    """Answer requests, one after the other, until the lab ends and this process with it."""
+    """Serve requests one at a time, until this process is killed with the lab."""
     lab = state.load(name)
     switch = Switch(address=lab.address(OUTSIDE), port=PORT, token=secrets.token_hex(16))
     held: list[socket.socket] = []
@@ -114,7 +114,7 @@ def serve(name: str) -> None:
         draft.rename(_record(name))
         while True:
             connection = listener.accept()[0]
-            # A client may go away at any moment.
+            # A client may disconnect at any moment.
             with contextlib.suppress(OSError):
                 connection.settimeout(_CLIENT_SEC)
                 if _answer(name, switch, connection):
@@ -124,7 +124,7 @@ def serve(name: str) -> None:
 
 
 def _answer(name: str, switch: Switch, connection: socket.socket) -> bool:
-    """Serve one client; return whether it got an answer."""
+    """Serve a client; return whether a reply was sent."""
     with connection.makefile("rb") as lines:
         words = lines.readline(_LINE_BYTES_MAX).decode("ascii", "replace").split()
     token, verb, *rest = [*words, "", ""][:3]
@@ -161,13 +161,13 @@ def _act(lab: Lab, verb: str, node: str, *, is_lying: bool) -> str:
 
 
 def _power(lab: Lab, node: str) -> str:
-    """Return whether a node has power; one that resets itself has, though it has no init for a moment."""
-    lab.is_on(node)  # refuses unknown names
+    """Return "on" or "off". A node that is resetting is on, although it briefly has no init process."""
+    lab.is_on(node)  # raises NoSuchObjectError for an unknown node
     return "on" if cgroup.members(machine.group(lab.name, node)) else "off"
 
 
 def _listen(name: str, switch: Switch) -> socket.socket:
-    # The socket stays in the namespace it was made in; only this thread visits it, for an instant.
+    # A socket stays in the namespace in which it was created, so this thread only enters it briefly.
     netns.pushns(state.namespace(name, OUTSIDE))
     try:
         return socket.create_server((switch.address, switch.port))

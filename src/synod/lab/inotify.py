@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The one setting of the host that the lab changes: fs.inotify.max_user_instances (inotify(7)).
+"""Raises fs.inotify.max_user_instances (inotify(7)), the only host setting that the lab changes.
 
-All nodes share root's instances, and each systemd takes a dozen; the default of 128 ends at about ten
-nodes. The value from before is put back when the last lab goes down.
+All nodes share root's inotify instances, and each systemd uses about a dozen. The default of 128 is thus
+enough for only about ten nodes. The previous value is restored when the last lab is removed.
 """
 
 from pathlib import Path
@@ -17,7 +17,7 @@ _RESERVE: Final = 1024
 
 
 def make_room(nodes: int) -> None:
-    """Raise the limit so that this many more nodes fit; never lower it."""
+    """Raise the limit if it is too low for a lab of this many nodes."""
     before = int(_SETTING.read_text(encoding="ascii"))
     wanted = _RESERVE + _PER_NODE * nodes
     if before < wanted:
@@ -27,7 +27,7 @@ def make_room(nodes: int) -> None:
 
 
 def restore() -> None:
-    """Put the limit back as it was before the first lab."""
+    """Restore the limit that applied before the first lab."""
     if _SAVED.exists():
         _SETTING.write_text(_SAVED.read_text(encoding="ascii"), encoding="ascii")
         _SAVED.unlink()

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One node as a machine: its disk, how systemd-nspawn(1) boots it, how a program gets into it.
+"""A node as a machine: its disk, and the commands that boot it with systemd-nspawn(1) and enter it.
 
-The overlay is mounted in a mount namespace that ends with the node, hence nothing has to be unmounted.
-Decides nothing about when a node runs: that is synod.lab.runner's.
+The overlay is mounted in a mount namespace that ends with the node, so nothing has to be unmounted.
+runner.py decides when a node boots.
 """
 
 import os
@@ -20,8 +20,8 @@ _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 _JOIN = 'set -eu; while [ "$1" != -- ]; do echo $$ >"$1"; shift; done; shift; '
 
-# Joins the control group, mounts the disk, and becomes systemd-nspawn. The tmpfs keeps its bookkeeping,
-# which it would leave behind when killed, inside the namespace.
+# Joins the control group, mounts the disk, and executes systemd-nspawn. A killed systemd-nspawn leaves its
+# runtime files behind, so the tmpfs confines them to the mount namespace.
 _BOOT = """disk=$1 layers=$2
 shift 2
 """ + _JOIN + """
@@ -38,12 +38,12 @@ def group(lab: str, node: str) -> str:
 
 
 def disk(state: LabState, node: str) -> Path:
-    """Return the directory with the node's part of the file system and its console log."""
+    """Return the directory with the node's writable overlay layer and its console log."""
     return Path(state.directory, state.name, node)
 
 
 def format_disk(state: LabState, node: str) -> None:
-    """Give the node an identity of its own: name, machine ID, and the addresses of all nodes."""
+    """Create the node's disk, with its host name, a new machine ID and an /etc/hosts of all nodes."""
     etc = disk(state, node) / "upper/etc"
     etc.mkdir(parents=True)
     for name in ("work", "root"):
@@ -51,12 +51,12 @@ def format_disk(state: LabState, node: str) -> None:
     hosts = "".join(f"{state.address(other)} {other}\n" for other in (*state.nodes, OUTSIDE))
     (etc / "hosts").write_text(f"127.0.0.1 localhost\n{hosts}", encoding="utf-8")
     (etc / "hostname").write_text(f"{node}\n", encoding="utf-8")
-    # Not "uninitialized", which would make each first boot enable every unit there is (machine-id(5)).
+    # Not "uninitialized": systemd would treat that as a first boot and enable all units (machine-id(5)).
     (etc / "machine-id").write_text(f"{uuid.uuid4().hex}\n", encoding="utf-8")
 
 
 def boot_command(state: LabState, node: str) -> tuple[str, ...]:
-    """Return the program that boots the node and ends with it, with status 0 after a poweroff."""
+    """Return the command that boots the node and exits when it goes off, with 0 after a poweroff."""
     files = (str(file) for file in cgroup.make(f"{group(state.name, node)}/machine"))
     place = disk(state, node)
     return ("unshare", "--mount", "--propagation", "private", "--", "sh", "-c", _BOOT, "sh", str(place),
@@ -68,21 +68,21 @@ def boot_command(state: LabState, node: str) -> tuple[str, ...]:
 
 
 def enter_command(leader: int, argv: Sequence[str]) -> tuple[str, ...]:
-    """Return the program that runs ``argv`` as root in the node whose init has this pid on the host."""
+    """Return the command that runs ``argv`` as root in the node whose init has the host PID ``leader``."""
     return ("nsenter", f"--target={leader}", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
             "--root", "--wd", "--", "env", "-i", _PATH, "HOME=/root", "LANG=C.UTF-8",
             f"TERM={os.environ.get('TERM', 'dumb')}", *argv)
 
 
 def host_command(state: LabState, port: str, argv: Sequence[str]) -> tuple[str, ...]:
-    """Return the program that runs ``argv``, a program of the host, with the network of one port only."""
+    """Return the command that runs the host program ``argv`` in the network namespace of a bridge port."""
     files = (str(file) for file in cgroup.make(group(state.name, port)))
     return ("sh", "-c", _JOIN + 'exec "$@"', "sh", *files, "--",
             "nsenter", f"--net={namespace_file(state.name, port)}", "--", *argv)
 
 
 def start_runner(state: LabState, node: str) -> None:
-    """Start the process that boots and watches the node; it is in the node's control group at once."""
+    """Start the process that boots and supervises the node. It is in the node's control group on return."""
     files = (str(file) for file in cgroup.make(f"{group(state.name, node)}/runner"))
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     with (disk(state, node) / "console.log").open("ab") as log:
@@ -93,14 +93,14 @@ def start_runner(state: LabState, node: str) -> None:
 
 
 def leader(lab: str, node: str) -> int | None:
-    """Return the host's pid of the node's init process, or None when the node is off or not yet that far."""
+    """Return the host PID of the node's init process, or None if the node is off or has no init yet."""
     for pid in cgroup.members(f"{group(lab, node)}/machine"):
         try:
             status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace")
             program = Path(f"/proc/{pid}/exe").readlink().name
         except OSError:
             continue
-        # Before it becomes the node's init, the process still is systemd-nspawn and sees the host's files.
+        # Until it executes the node's init, the process is systemd-nspawn and sees the host's files.
         if re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE) and program != "systemd-nspawn":
             return pid
     return None

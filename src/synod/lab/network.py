@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The lab's network: a bridge in a namespace of its own, and one namespace with one cable for each node.
+"""The lab's network: a bridge in its own namespace, and a namespace with a veth pair for each node.
 
-Namespaces are named synod-lab-LAB-lan and synod-lab-LAB-NODE (ip-netns(8) lists them). The bridge's end of
-a cable carries the node's name. A node is plugged in anew at each boot, so that no socket of the life
-before answers; its MAC address stays. Decides nothing about processes.
+The namespaces are named synod-lab-LAB-lan and synod-lab-LAB-NODE; ip-netns(8) lists them. The bridge's end
+of a veth pair has the node's name. A node gets a new namespace at each boot, so that no socket of the
+previous boot can reply. Its MAC address stays the same.
 """
 
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ def make_lan(lab: str) -> None:
 
 
 def plug(state: LabState, port: str) -> None:
-    """Give the node a fresh namespace, with an address, on the bridge; what was there before is removed."""
+    """Create a namespace with an address for a node and connect it to the bridge, replacing any old one."""
     name, address = namespace(state.name, port), state.address(port)
     unplug(state.name, port)
     try:
@@ -50,14 +50,14 @@ def plug(state: LabState, port: str) -> None:
 
 
 def cut_power_of(lab: str, port: str) -> None:
-    """Take the bridge's end of the cable down: nothing the node still says leaves it."""
+    """Set the bridge's end of the node's link down, so that no further packet leaves the node."""
     with _inside(namespace(lab, "lan")) as links:
         for index in links.link_lookup(ifname=port):
             links.link("set", index=index, state="down")
 
 
 def unplug(lab: str, port: str) -> None:
-    """Remove the node's namespace and cable, when they exist."""
+    """Remove the node's namespace and veth pair, if they exist."""
     with _inside(namespace(lab, "lan")) as links:
         for index in links.link_lookup(ifname=port):
             links.link("del", index=index)
@@ -66,22 +66,22 @@ def unplug(lab: str, port: str) -> None:
 
 
 def apply_cuts(state: LabState) -> None:
-    """Make the bridge drop every frame, ARP included, between exactly the pairs of the state."""
+    """Make the bridge drop every frame, including ARP, between exactly the pairs in ``state.cuts``."""
     rules = "".join(f'iifname "{source}" oifname "{target}" drop; ' for source, target in state.cuts)
     table = f"table bridge cuts {{ chain pairs {{ type filter hook forward priority 0; {rules}}}; }}\n"
-    # One transaction: the first two lines remove the table whether or not it exists.
+    # This is a single transaction. The first two lines remove the table, whether or not it exists.
     run(("nsenter", f"--net={namespace_file(state.name, 'lan')}", "nft", "-f", "-"), timeout=_NFT_SEC,
         stdin="add table bridge cuts\ndelete table bridge cuts\n" + (table if rules else ""),
         what=f"change the cuts of lab '{state.name}'")
 
 
 def remains(lab: str) -> tuple[str, ...]:
-    """Return the names of all namespaces of the lab, sorted."""
+    """Return the sorted names of the lab's network namespaces."""
     return tuple(sorted(name for name in netns.listnetns() if name.startswith(namespace(lab, ""))))
 
 
 def labs() -> tuple[str, ...]:
-    """Return the labs that have a network namespace, sorted."""
+    """Return the sorted names of the labs that have a network namespace."""
     found = [name.removeprefix(NAMESPACE_PREFIX) for name in netns.listnetns()
              if name.startswith(NAMESPACE_PREFIX)]
     return tuple(sorted({name.partition("-")[0] for name in found}))
@@ -102,7 +102,7 @@ def _index(links: IPRoute, name: str) -> int:
 
 @contextmanager
 def _inside(name: str) -> Iterator[IPRoute]:
-    # A netlink socket stays in the namespace it was made in, so only this thread visits it, for an instant.
+    # A netlink socket stays in the namespace in which it was created, so this thread only enters it briefly.
     netns.pushns(name)
     try:
         links = IPRoute()

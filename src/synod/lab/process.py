@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Programs that the lab runs on the host, and processes it must recognize again after a crash of its own.
+"""Runs programs on the host, and identifies processes so that the lab can recognize them after a crash.
 
-A process is identified by its pid and its start time, field 22 of proc_pid_stat(5): a recycled pid is
-someone else. Knows nothing of nodes.
+PIDs are reused, so a process is identified by its PID and its start time (field 22 of proc_pid_stat(5)).
 """
 
 import os
@@ -24,14 +23,14 @@ _PACKAGES: Mapping[str, str] = {
 
 
 class LabError(SynodError):
-    """A step of the lab failed; the text names the step and the node."""
+    """A step of the lab failed. The message names the step and the node."""
 
     exit_status: ClassVar[ExitStatus] = ExitStatus.FAILURE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """One process, distinct from any later process with the same pid."""
+    """Identifies a process, and distinguishes it from any later process with the same PID."""
 
     pid: int
     started: int
@@ -39,7 +38,7 @@ class Identity:
 
     @classmethod
     def of(cls, pid: int) -> "Identity | None":
-        """Return the identity of a live process; None when there is none or only its zombie is left."""
+        """Return the identity of a running process, or None if it does not exist or is a zombie."""
         try:
             text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
         except OSError:
@@ -49,28 +48,28 @@ class Identity:
         return None if state in "ZX" else cls(pid=pid, started=int(rest[18]))
 
     def is_alive(self) -> bool:
-        """Return whether this very process still runs."""
+        """Return whether this process is still running."""
         return Identity.of(self.pid) == self
 
 
 def require_root() -> None:
-    """Refuse to go on without the privilege that namespaces, mounts and cgroups need."""
+    """Raise NotPermittedError unless this process is root, as namespaces, mounts and cgroups require."""
     if os.geteuid() != 0:
         raise NotPermittedError("the lab creates namespaces, mounts and cgroups; run it as root")
 
 
 def require_programs(*names: str) -> None:
-    """Refuse to go on when a program is missing; the error names the Debian packages to install."""
+    """Raise NotConfiguredError if a program is missing. The message names the Debian packages to install."""
     missing = sorted({_PACKAGES[name] for name in names if shutil.which(name) is None})
     if missing:
         raise NotConfiguredError(f"required programs are missing; try: apt install {' '.join(missing)}")
 
 
 def run(argv: Sequence[str], *, what: str, timeout: float, stdin: str = "") -> str:
-    """Run a program to its end and return its standard output.
+    """Run a program until it exits, and return its standard output.
 
-    ``what`` completes "cannot ..." in the error; ``timeout`` is in seconds. A failure is definite, a
-    timeout is not.
+    ``what`` completes "cannot ..." in the error message, and ``timeout`` is in seconds. Raises LabError if
+    the program fails, and TimedOutError, with an unknown outcome, if it times out.
     """
     try:
         done = subprocess.run(argv, input=stdin, capture_output=True, text=True, errors="replace",
@@ -86,7 +85,7 @@ def run(argv: Sequence[str], *, what: str, timeout: float, stdin: str = "") -> s
 
 
 def wait_until(condition: Callable[[], bool], *, timeout: float, poll: float = 0.02) -> bool:
-    """Return whether the condition came true within ``timeout`` seconds, looking every ``poll`` seconds."""
+    """Return whether the condition became true within ``timeout`` seconds. ``poll`` is the interval."""
     deadline = time.monotonic() + timeout
     while not condition():
         if time.monotonic() >= deadline:
@@ -96,7 +95,7 @@ def wait_until(condition: Callable[[], bool], *, timeout: float, poll: float = 0
 
 
 def _reason(text: str) -> str:
-    """Return the line of a program's complaints that is most likely the cause."""
+    """Return the line of a program's standard error that most likely states the cause."""
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     errors = [line for line in lines if "error" in line.lower() or line.startswith("E:")]
     return next(iter(errors or lines[-1:]), "")

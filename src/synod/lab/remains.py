@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What labs leave on the machine, found by name rather than by record, and how it is removed.
+"""Finds and removes the resources that labs have left on this machine.
 
-Records may be missing after a crash; names of control groups, namespaces and directories are not. Hence
-``remove`` works from any state and may itself be interrupted and repeated.
+A lab's state file may be missing after a crash, so control groups, namespaces and directories are found by
+their names. ``remove`` therefore works in any state, and may itself be interrupted and repeated.
 """
 
 import contextlib
@@ -14,18 +14,18 @@ from synod.lab import cgroup, inotify, network, state
 
 
 def labs() -> tuple[str, ...]:
-    """Return the names of all labs of which something is left, sorted."""
+    """Return the sorted names of all labs that have any resource left."""
     return tuple(sorted({*state.names(), *cgroup.names(), *network.labs()}))
 
 
 def orphans() -> tuple[str, ...]:
-    """Return the labs that nobody will miss: their making was interrupted, or their owner has ended."""
+    """Return the labs whose creation was interrupted, or whose owner process has exited."""
     return tuple(name for name in labs() if _is_orphan(name))
 
 
 def remove(name: str, directory: Path) -> None:
-    """Kill and remove everything of a lab; ``directory`` holds its disks if no record says otherwise."""
-    # There is no record when the lab was interrupted before it was made, or after it was removed.
+    """Kill a lab's processes and remove its resources. ``directory`` is used if it has no state file."""
+    # There is no state file if the lab was interrupted before that was written, or after it was removed.
     with contextlib.suppress(NoSuchObjectError):
         directory = Path(state.load(name).directory)
     cgroup.destroy(name)

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The nodes' root file system: a Debian made once and kept, and on top a layer with the package under test.
+"""The nodes' root file system: a cached Debian base, and an overlay layer with the package under test.
 
-Kept in /var/cache/synod-lab/: RELEASE-HASH/ from mmdebstrap(1), the hash being that of the recipe, and
-RELEASE-HASH+HASH/ with what installing one .deb has changed. A directory of that name is complete: it is
-made under another name and renamed. Concurrent makers wait for each other.
+Both are cached in /var/cache/synod-lab/. RELEASE-HASH/ is built by mmdebstrap(1), and HASH is the hash of
+the build's inputs. RELEASE-HASH+HASH/ contains the changes made by installing a .deb. A directory is built
+under a temporary name and then renamed, so a directory with its final name is complete. A lock serializes
+concurrent builds.
 """
 
 import hashlib
@@ -25,20 +26,20 @@ _SYSTEM = ("systemd", "systemd-sysv", "dbus", "dbus-broker", "iproute2", "iputil
            "nftables")
 _DEPENDENCIES = ("python3-click", "python3-cryptography", "python3-dateutil", "python3-dbus-fast",
                  "python3-h11", "python3-msgpack", "python3-pyroute2", "python3-pystemd", "python3-tabulate")
-"""Of our own package: dpkg installs it without asking the network again."""
+"""The dependencies of Synod's package. They are in the base, so that dpkg needs no network to install it."""
 
-# Nothing periodic may stir in a node, and no node may load modules into the host's kernel (on Debian 13
-# its attempt leaves the node degraded).
+# No periodic job may disturb a node, and no node may load modules into the host's kernel. On Debian 13, the
+# attempt to load modules would leave the node degraded.
 _MASKED = ("systemd-modules-load.service", "apt-daily.timer", "apt-daily-upgrade.timer",
            "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer", "man-db.timer")
 
 _DISABLED = ("dbus-broker.service",)
-"""The message bus is Debian's default; a test may enable the other one on a node."""
+"""Nodes use Debian's default message bus, dbus-daemon. A test may enable dbus-broker on a node."""
 
 _BUILD_SEC = 900.0
 _INSTALL_SEC = 300.0
 _RECENT_SEC = 600.0
-"""Since its last use; between choosing a layer and being on record a lab takes far less."""
+"""A layer is kept this long after its last use. A lab records its chosen layer in much less time."""
 
 _IN_OVERLAY = """set -eu
 mount -t overlay overlay -o "lowerdir=$1,upperdir=$2,workdir=$3" "$4"
@@ -47,7 +48,8 @@ cd "$4"
 shift 4
 exec "$@"
 """
-# No service may be started in a chroot (invoke-rc.d(8)); systemctl(1) notices it by itself.
+# policy-rc.d keeps invoke-rc.d(8) from starting services in the chroot. systemctl(1) detects a chroot
+# itself.
 _INSTALL = """set -eu
 printf '#!/bin/sh\\nexit 101\\n' >usr/sbin/policy-rc.d
 chmod 755 usr/sbin/policy-rc.d
@@ -59,9 +61,10 @@ rm usr/sbin/policy-rc.d tmp/package.deb
 
 
 def prepare(release: str, packages: Sequence[str], deb: Path | None) -> tuple[str, ...]:
-    """Return the overlay layers of the root file system, topmost first; make those that are missing.
+    """Return the overlay layers of the root file system, topmost first, and build any missing layer.
 
-    Takes 15 to 60 s the first time, some seconds for a new .deb, nothing otherwise.
+    Building the base takes 15 to 60 s, and the layer for a new .deb takes a few seconds. Raises UsageError
+    if the release is unknown or ``deb`` is not a file.
     """
     if release not in sources.RELEASES:
         raise UsageError(f"unknown Debian release '{release}'; try one of: {', '.join(sources.RELEASES)}")
@@ -73,9 +76,9 @@ def prepare(release: str, packages: Sequence[str], deb: Path | None) -> tuple[st
 
 def in_overlay(layers: Sequence[str], node: Path, argv: Sequence[str], *, what: str, timeout: float,
                stdin: str = "") -> str:
-    """Run a program in the directory where the layers appear as one tree; changes land in ``node``/upper.
+    """Run a program with the overlay of ``layers`` as its working directory. Changes go to ``node``/upper.
 
-    The mount exists only in the program's own mount namespace: a crash leaves nothing behind.
+    The mount exists only in the program's own mount namespace, so a crash leaves no mount behind.
     """
     for name in ("upper", "work", "root"):
         (node / name).mkdir(parents=True, exist_ok=True)
@@ -118,7 +121,7 @@ def _with_deb(base: Path, deb: Path) -> Path:
 
 @contextmanager
 def _maker_of(place: Path) -> Iterator[Path | None]:
-    """Yield where to build what is missing at ``place``, and rename it afterwards; None when it is there."""
+    """Yield a temporary path to build in, then rename it to ``place``. Yield None if that exists."""
     if place.is_dir():
         yield None
         return
@@ -136,7 +139,7 @@ def _maker_of(place: Path) -> Iterator[Path | None]:
 
 
 def _drop_layers_of(base: Path) -> None:
-    """Remove the layers of earlier packages, unless a lab stands on them or may be about to."""
+    """Remove the layers of earlier packages, except those that a lab uses or may be about to use."""
     used = {layer for name in state.names() for layer in _layers(name)}
     for path in CACHE.glob(f"{base.name}+*"):
         is_recent = path.stat().st_mtime > time.time() - _RECENT_SEC
@@ -145,7 +148,7 @@ def _drop_layers_of(base: Path) -> None:
 
 
 def _layers(name: str) -> tuple[str, ...]:
-    # An interrupted up or down leaves a directory without a state.
+    # An interrupted up() or down() leaves a directory without a state file.
     try:
         return state.load(name).layers
     except SynodError:

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The process behind each node (``python3 -m synod.lab.runner``): boots it, and again when it resets itself.
+"""The supervisor of a node (``python3 -m synod.lab.runner``), which boots it and reboots it after a reset.
 
-A reset is any end but an orderly poweroff: reboot(2), an expired watchdog, a crash of PID 1. The runner ends
-with the node or with the lab, whichever is first, and is itself in the node's control group, so that it
-cannot be left behind. Resets are not power losses: the kernel closes the dying processes' sockets, and peers
-see that.
+A reset is any end other than an orderly poweroff: reboot(2), an expired watchdog, or a crash of PID 1. The
+node boots again only if the lab's ``on_reset`` is ``boot``. The runner is in the node's control group, so it
+cannot outlive the node or the lab.
+
+A reset differs from a power loss: the kernel closes the sockets of the dying processes, and peers notice
+that.
 """
 
 import subprocess
@@ -17,11 +19,11 @@ from synod.lab import cgroup, machine, state
 
 RESETS_MAX: Final = 10
 RESETS_SEC: Final = 60.0
-"""A node that resets itself this often within this time stays down: its disk makes it do so."""
+"""A node that resets RESETS_MAX times within this time is in a boot loop, and stays off."""
 
 
 def main(arguments: list[str]) -> int:
-    """Run a node until it is off."""
+    """Run a node until it stays off. ``arguments`` are the names of the lab and the node."""
     name, node = arguments
     resets: list[float] = []
     while True:
@@ -39,7 +41,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _plug(lab: state.LabState, node: str) -> None:
-    # Imported only now: it takes longer than all the rest of a boot.
+    # Imported late, because the import takes longer than the rest of a boot.
     from synod.lab import network
 
     network.plug(lab, node)

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Where the nodes' packages come from: this machine's own Debian sources, turned to the release wanted.
+"""Derives the nodes' APT sources from this machine's Debian sources, for the requested release.
 
-Reads sources.list(5) in both of its formats and apt.conf(5)'s proxies, so that a mirror or proxy set up
-for the host serves the lab too. Pure functions but for load().
+Reads both formats of sources.list(5) and the proxy settings of apt.conf(5), so that the lab uses the host's
+mirror and proxy. All functions except load() are pure.
 """
 
 import platform
@@ -27,7 +27,7 @@ _APT = Path("/etc/apt")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sources:
-    """What mmdebstrap(1) needs in order to find packages."""
+    """The APT configuration that mmdebstrap(1) needs to find packages."""
 
     text: str
     """Stanzas in deb822 format."""
@@ -36,7 +36,7 @@ class Sources:
 
 
 def load(release: str) -> Sources:
-    """Read this machine's sources, for a release of RELEASES."""
+    """Read this machine's sources and adapt them to a release in RELEASES."""
     files = sorted((*_APT.glob("sources.list"), *_APT.glob("sources.list.d/*.list"),
                     *_APT.glob("sources.list.d/*.sources")))
     host = platform.freedesktop_os_release().get("VERSION_CODENAME", "")
@@ -48,7 +48,7 @@ def load(release: str) -> Sources:
 
 
 def parse(text: str, *, is_deb822: bool) -> list[dict[str, str]]:
-    """Return the enabled stanzas of a sources file; a one-line entry becomes a stanza of its own."""
+    """Return the enabled stanzas of a sources file. Each one-line entry is converted to a stanza."""
     lines = [line for line in text.splitlines() if not line.lstrip().startswith("#")]
     if not is_deb822:
         return [_from_line(entry) for line in lines if (entry := _LINE.fullmatch(line.strip()))]
@@ -68,10 +68,10 @@ def parse(text: str, *, is_deb822: bool) -> list[dict[str, str]]:
 
 
 def derive(stanzas: list[dict[str, str]], host: str, release: str) -> str:
-    """Return the stanzas that carry the host's release, with the wanted release put in its place.
+    """Return the Debian stanzas for the host's release, with ``release`` substituted for it.
 
-    Third parties' repositories are left out: they may not have the other release, and the nodes need only
-    Debian's.
+    Third-party repositories are omitted: they may lack the other release, and the nodes need only Debian's
+    packages. If no stanza remains, deb.debian.org is used.
     """
     kept = []
     for fields in stanzas:

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is remembered of a lab: one JSON file, /run/synod-lab/NAME/state.json, replaced as a whole.
+"""The recorded state of a lab: the JSON file /run/synod-lab/NAME/state.json, which is replaced atomically.
 
-/run forgets at reboot what the reboot has ended anyway. Decides which names are possible; whether a node
-runs is never written down but asked of the kernel (synod.lab.cgroup).
+The file is in /run because a reboot ends every lab. It does not record whether a node is running; cgroup.py
+reads that from the kernel. This module also defines the valid lab names.
 """
 
 import fcntl
@@ -22,7 +22,7 @@ SUBNET = "10.77.0"
 OUTSIDE = "outside"
 OUTSIDE_HOST = 254
 NODES_MAX = 250
-"""All labs use one /24 each, in a namespace of its own; .254 is the outside."""
+"""Each lab uses the same /24 network in its own namespaces. The host number 254 is ``outside``."""
 
 _NAME = re.compile(r"[a-z][a-z0-9]{0,15}")
 _LOCK_SEC = 30.0
@@ -30,25 +30,25 @@ _LOCK_SEC = 30.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabState:
-    """A lab as its maker described it."""
+    """The configuration and the network cuts of a lab."""
 
     name: str
     directory: str
-    """Where the nodes' file systems are kept."""
+    """The directory that contains the nodes' file systems."""
     layers: tuple[str, ...]
-    """Read-only root file system: overlay layers, topmost first."""
+    """The overlay layers of the read-only root file system, topmost first."""
     nodes: tuple[str, ...]
     on_reset: str
     """``boot`` or ``stay``."""
     owner: Identity | None
-    """The process that takes the lab along when it ends; None for a lab that stays until ``down``."""
+    """The process whose exit makes the lab an orphan; None for a lab that stays until ``down``."""
     complete: bool = False
     """Set once all nodes have booted."""
     cuts: tuple[tuple[str, str], ...] = ()
-    """Pairs (from, to) between which the bridge drops everything."""
+    """The pairs (source, target) for which the bridge drops all traffic."""
 
     def address(self, node: str) -> str:
-        """Return the IPv4 address of a node, or of the outside."""
+        """Return the IPv4 address of a node or of ``outside``."""
         host = OUTSIDE_HOST if node == OUTSIDE else self.nodes.index(node) + 1
         return f"{SUBNET}.{host}"
 
@@ -59,12 +59,12 @@ def namespace(lab: str, port: str) -> str:
 
 
 def namespace_file(lab: str, port: str) -> str:
-    """Return the file that stands for the namespace, for nsenter(1)."""
+    """Return the path of a node's network namespace, for nsenter(1)."""
     return f"/run/netns/{namespace(lab, port)}"
 
 
 def check_name(name: str) -> str:
-    """Return the lab's name; it becomes part of names of namespaces, groups and directories."""
+    """Return ``name`` if it can be part of namespace, cgroup and file names; else raise UsageError."""
     if _NAME.fullmatch(name) is None:
         raise UsageError(f"invalid lab name '{name}'; use at most 16 lower-case letters and digits, "
                          "beginning with a letter")
@@ -72,7 +72,7 @@ def check_name(name: str) -> str:
 
 
 def load(name: str) -> LabState:
-    """Read the state of a lab."""
+    """Read the state of a lab. Raises NoSuchObjectError if the lab does not exist."""
     try:
         fields = json.loads(_path(name).read_text(encoding="utf-8"))
     except FileNotFoundError as error:
@@ -84,7 +84,7 @@ def load(name: str) -> LabState:
 
 
 def create(state: LabState) -> None:
-    """Write the state of a new lab; refuse a name that is taken."""
+    """Write the state of a new lab. Raises LabError if the name is in use."""
     with _locked():
         path = _path(state.name)
         if path.exists():
@@ -95,7 +95,7 @@ def create(state: LabState) -> None:
 
 @contextmanager
 def changed(name: str, change: Callable[[LabState], LabState]) -> Iterator[LabState]:
-    """Yield the changed state, under the lock, and write it once the body has succeeded."""
+    """Yield the changed state while holding the lock, and write it if the block succeeds."""
     with _locked():
         state = change(load(name))
         yield state
@@ -103,7 +103,7 @@ def changed(name: str, change: Callable[[LabState], LabState]) -> Iterator[LabSt
 
 
 def names() -> tuple[str, ...]:
-    """Return the labs that have a state directory, sorted."""
+    """Return the sorted names of the labs that have a state directory."""
     return tuple(sorted(path.name for path in RUN.iterdir() if path.is_dir())) if RUN.is_dir() else ()
 
 
@@ -137,7 +137,7 @@ def _locked() -> Iterator[None]:
 
 
 def try_lock(descriptor: int) -> bool:
-    """Take the file's lock when it is free; it is released when the file is closed."""
+    """Try to lock a file without blocking; return whether that succeeded. Closing the file unlocks it."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
