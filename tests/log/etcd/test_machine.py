@@ -196,7 +196,7 @@ def test_a_missed_write_of_the_leader_makes_it_read_everything_anew(alone: Alone
 @pytest.mark.parametrize(
     ("harm", "reason"),
     [
-        (txn(delete(KEYS.entries, KEYS.successor)), "of 1 batches 0 are there"),
+        (txn(delete(KEYS.entries, KEYS.successor)), "found 0 of 1 batches"),
         (txn(delete(KEYS.entries, "/q")), "has lost entries under '/p/entries/'"),
         (txn(put(KEYS.anchor, b"?")), "'/p/snapshot' in etcd cannot be decoded"),
         (txn(put(f"{KEYS.entries}x", b"?"), put(KEYS.newest)), "another node may run a newer version"),
