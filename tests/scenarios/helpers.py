@@ -9,7 +9,7 @@ import pytest
 from synod.base.ids import NodeName, UnitName
 from synod.base.messages import MessageId
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC
-from synod.config.terms import parse_company, parse_condition, parse_preference, parse_use
+from synod.config.terms import parse_affinity, parse_condition, parse_preference, parse_use
 from synod.engine.node import Node
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import Request
@@ -40,7 +40,7 @@ def spec(name: str, **keys: object) -> UnitSpec:
             values[key] = tuple(str(values[key]).split())
     terms = {
         "where": parse_condition, "prefer": parse_preference, "uses": parse_use,
-        "prefer_with": parse_company, "prefer_apart": parse_company,
+        "prefer_with": parse_affinity, "prefer_apart": parse_affinity,
     }  # fmt: skip
     for key, parse in terms.items():
         if key in values:

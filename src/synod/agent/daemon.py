@@ -49,7 +49,7 @@ from synod.host.notify import Notifier
 from synod.host.paths import Paths
 from synod.host.runtime_files import GateFiles
 from synod.host.systemd.bus import Bus
-from synod.log.wal.replay import CURE
+from synod.log.wal.replay import REJOIN_HINT
 from synod.model.unit_state import DRAIN
 from synod.net.authority import fingerprint
 from synod.net.keys import load_identity
@@ -153,7 +153,7 @@ class Daemon:
         try:
             await self._start(membership)
         except NotConfiguredError:
-            raise LostError(f"the keys in '{self.files.keys}' are missing; {CURE}") from None
+            raise LostError(f"the keys in '{self.files.keys}' are missing; {REJOIN_HINT}") from None
 
     def _stand_by(self, error: StorageError) -> DegradedMode:
         """Enter degraded mode, and report the reason."""
@@ -357,7 +357,7 @@ class Daemon:
         await asyncio.sleep(REPLY_SEC)
         await self._stop()
         self.files.save(membership)
-        _begin_anew()
+        _start_over()
 
     async def _keep_staying(self) -> None:
         """Wait until a shutdown is canceled, then re-execute the agent, so that it registers again."""
@@ -370,7 +370,7 @@ class Daemon:
         except SynodError as error:
             _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", DRAIN, error)
         await self._stop()
-        _begin_anew()
+        _start_over()
 
     async def _stop(self) -> None:
         await self.control.stop()
@@ -401,7 +401,7 @@ class Daemon:
                 self._answers.dismiss(client)
 
 
-def _begin_anew() -> NoReturn:
+def _start_over() -> NoReturn:
     os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (no shell is wanted)
 
 

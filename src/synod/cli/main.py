@@ -18,7 +18,7 @@ from synod import __version__
 from synod.base.errors import SynodError
 from synod.base.exits import ExitStatus
 from synod.cli.common.client import AgentError
-from synod.cli.common.options import SETTINGS, data_options, talk_options
+from synod.cli.common.options import SETTINGS, data_options, request_options
 from synod.cli.common.output import error as print_error
 from synod.cli.common.output import finish
 from synod.cli.verbs import cluster, unit
@@ -112,7 +112,7 @@ class Verbs(click.Group):
 
 
 @click.group(cls=Verbs, no_args_is_help=False, context_settings=SETTINGS)
-@talk_options
+@request_options
 @data_options
 @click.version_option(__version__, prog_name=PROGRAM, message="%(prog)s %(version)s")
 def synodctl() -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from synod.config.terms import (
-    parse_company,
+    parse_affinity,
     parse_condition,
     parse_failure_limit,
     parse_instances,
@@ -53,7 +53,7 @@ Term = Condition | Preference | Use | Spread | Affinity
 TERM_KEYS: Final[dict[str, tuple[str, Callable[[str], Term]]]] = {
     "Where": ("where", parse_condition), "Prefer": ("prefer", parse_preference),
     "Uses": ("uses", parse_use), "Spread": ("spread", parse_spread),
-    "PreferWith": ("prefer_with", parse_company), "PreferApart": ("prefer_apart", parse_company),
+    "PreferWith": ("prefer_with", parse_affinity), "PreferApart": ("prefer_apart", parse_affinity),
 }  # fmt: skip
 """Key -> (field of UnitSpec, parser of one word), for the keys that take a list of terms."""
 

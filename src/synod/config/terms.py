@@ -176,7 +176,7 @@ def parse_spread(text: str) -> Spread:
     return Spread(attribute=attribute, most=int(most or 0))
 
 
-def parse_company(text: str) -> Affinity:
+def parse_affinity(text: str) -> Affinity:
     """Parse ``UNIT:SCORE``. The caller validates the unit name."""
     unit, colon, score = text.rpartition(":")
     if not colon or not _is_count(score, len(str(INFINITY - 1))) or not int(score):

@@ -148,7 +148,7 @@ class Node:
         return self.view.state
 
     @property
-    def charges(self) -> tuple[UnitName, ...]:
+    def tracked_units(self) -> tuple[UnitName, ...]:
         """The units that the host must watch until they stop, even if their local annotation is removed.
 
         These are the units that have a grant or a pre-existing instance on this node, or that this node has
@@ -335,7 +335,7 @@ class Node:
         components.watchdog.reconcile()
         if components.watchdog.recover_from_fencing():
             components.reporter.register_again()
-            self._peer_router.greet_anew()
+            self._peer_router.greet_again()
         components.reporter.reconcile()
         components.failure_detector.reconcile()
         components.tiebreak.reconcile()
@@ -407,7 +407,7 @@ class Node:
             self.view.outbox.enqueue(self.view.specs)
         if isinstance(command, CloseLog) and not change.refusal:
             self._close(entry.index, entry.term)
-        self.log_core.is_reluctant = self.view.is_witness
+        self.log_core.avoids_leading = self.view.is_witness
         components.leader_tasks.note(change)
         components.proposals.settle(entry.req, change)
         if self.view.is_registered and was_replay:
@@ -428,7 +428,7 @@ class Node:
         view.set_has_log()
         if not (view.is_shutting_down or view.is_leaving):
             components.reporter.register_again()
-        self.log_core.is_reluctant = view.is_witness
+        self.log_core.avoids_leading = view.is_witness
         self._compaction.installed(snapshot)
         components.reporter.compare_again()
         for unit in view.state.rows:

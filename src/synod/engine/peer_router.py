@@ -81,7 +81,7 @@ class PeerRouter:
                 self._greeted[route] = None
                 self._components.readiness.announce(*route)
 
-    def greet_anew(self) -> None:
+    def greet_again(self) -> None:
         """Make the next greet() announce on every route, because this node is a new incarnation."""
         self._greeted.clear()
 

@@ -1,15 +1,15 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Adoption: which annotation of a unit applies, and how pre-existing instances are treated.
 
-Law 1: a row has a single adopted spec. A new spec is adopted when every online node that has the unit
-       reports it, or by ``synodctl adopt``. Until then, a node with a different spec gets no new grant, and
-       the lowest reported Instances= applies. The limit of a node that is not online also applies, as long
-       as that node holds a grant.
-Law 2: an annotation alone starts and stops nothing. An instance that was running when its node first
-       annotated the unit is *pre-existing* (``Row.found``). It counts towards Instances= from the entry that
-       reports it, so that no additional instance is placed.
-Law 3: pre-existing instances get grants where they run, if Instances= allows them all. Otherwise the unit is
-       in conflict, and no instance is started or stopped until an administrator stops one.
+Invariant 1: a row has a single adopted spec. A new spec is adopted when every online node that has the unit
+    reports it, or by ``synodctl adopt``. Until then, a node with a different spec gets no new grant, and the
+    lowest reported Instances= applies. The limit of a node that is not online also applies, as long as that
+    node holds a grant.
+Invariant 2: an annotation alone starts and stops nothing. An instance that was running when its node first
+    annotated the unit is *pre-existing* (``Row.found``). It counts towards Instances= from the entry that
+    reports it, so that no additional instance is placed.
+Invariant 3: pre-existing instances get grants where they run, if Instances= allows them all. Otherwise the
+    unit is in conflict, and no instance is started or stopped until an administrator stops one.
 
 Source: docs/safety.md, 7.1 and 7.2.
 """

@@ -2,15 +2,16 @@
 """Grants and start locks in the replicated state.
 
 A plan makes and revokes grants, and a grant is void once its node's incarnation has ended. This module makes
-no decision of its own; see the laws in ``state``.
+no decision of its own; see the invariants in ``state``.
 
 Units that must not start at the same time (Serialize=) take a start lock in the log, one after the other.
 
-Law 1: a start lock belongs to a grant. It ends when its holder releases it, or when the grant ends, because
-       the unit cannot start without the grant.
-Law 2: a unit cannot take the lock while another unit holds one and either names the other in Serialize=.
-Law 3: instances of the same unit do not wait for each other, because a member of a quorum-based service does
-       not become ready without a second member.
+Invariant 1: a start lock belongs to a grant. It ends when its holder releases it, or when the grant ends,
+    because the unit cannot start without the grant.
+Invariant 2: a unit cannot take the lock while another unit holds one and either names the other in
+    Serialize=.
+Invariant 3: instances of the same unit do not wait for each other, because a member of a quorum-based
+    service does not become ready without a second member.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,16 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Recovery of failed units: whether a unit is started again, and on which nodes it may still start.
 
-Law 1: a unit is recovered only if it has been up since its start request, or if another unit upholds it. A
-       failed start is reported to the requester, and is not repeated automatically.
-Law 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count expires
-       (FailureExpireSec=, on the leader's clock) or a new start request resets it.
-Law 3: when the limit is reached on every node that may ever run the unit, the unit stays failed.
-Law 4: with OnUnitFailure=stop or ignore, a failed unit is not started again.
-Law 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
-Law 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The wait ends
-       with its timeout (on the leader's clock), with a request for the unit, or when the node leaves, is
-       removed or is drained.
+Invariant 1: a unit is recovered only if it has been up since its start request, or if another unit upholds
+    it. A failed start is reported to the requester, and is not repeated automatically.
+Invariant 2: after FailureLimit= failures on a node, the unit is not placed there until the fail count
+    expires (FailureExpireSec=, on the leader's clock) or a new start request resets it.
+Invariant 3: when the limit is reached on every node that may ever run the unit, the unit stays failed.
+Invariant 4: with OnUnitFailure=stop or ignore, a failed unit is not started again.
+Invariant 5: while the cluster is paused, no unit is recovered. Recovery takes place when the pause ends.
+Invariant 6: with OnNodeShutdown=wait, a unit stays down while the node on which it ran is shut down. The
+    wait ends with its timeout (on the leader's clock), with a request for the unit, or when the node leaves,
+    is removed or is drained.
 """
 
 from collections.abc import Iterable, Mapping

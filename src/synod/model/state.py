@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The replicated state, which is the same on all nodes that have applied the same log entries.
 
-Law 1: apply() depends only on the state, the command and its index, so a replay reproduces the state.
-Law 2: only a plan makes a grant. It ends by the holder's proof of a stop, by proof that the holder's
-       incarnation has ended, by a new incarnation, or by the holder's removal (docs/safety.md, 2.1 to 2.3).
-       Grants are also dropped when the unit becomes a per-node unit.
-Law 3: replicas make no placement decisions. Those arrive in a Plan from the leader, or in the SetDesired of
-       a start, and are valid only for the state that they were computed from.
+Invariant 1: apply() depends only on the state, the command and its index, so a replay reproduces the state.
+Invariant 2: only a plan makes a grant. It ends by the holder's proof of a stop, by proof that the holder's
+    incarnation has ended, by a new incarnation, or by the holder's removal (docs/safety.md, 2.1 to 2.3).
+    Grants are also dropped when the unit becomes a per-node unit.
+Invariant 3: replicas make no placement decisions. Those arrive in a Plan from the leader, or in the
+    SetDesired of a start, and are valid only for the state that they were computed from.
 
 The state is a single mutable object, owned by engine.Node. A copy for each entry would take time in
 proportion to the size of the cluster.
@@ -82,7 +82,7 @@ class Change:
 
 @dataclass(slots=True, kw_only=True)
 class ClusterState:
-    """The replicated state of units, nodes, tokens and tickets. The module docstring has its laws."""
+    """The replicated state of units, nodes, tokens and tickets. The module docstring has its invariants."""
 
     cluster: str = ""
     cluster_id: str = ""

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Tickets: named rights that a cluster has or lacks, such as the right to be the active site.
 
-Law 1: a unit that needs a ticket which is not granted, or is on standby, stays wanted but does not start.
-Law 2: only an operation on a ticket stops a running unit. Adding a ticket to an annotation does not
-       (docs/safety.md, 7.1).
+Invariant 1: a unit that needs a ticket which is not granted, or is on standby, stays wanted but does not
+    start.
+Invariant 2: only an operation on a ticket stops a running unit. Adding a ticket to an annotation does not
+    (docs/safety.md, 7.1).
 
 Synod does not decide which cluster gets a ticket. An administrator or a tool such as booth does.
 """

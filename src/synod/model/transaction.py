@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Applies one log entry to the desired states: the dependencies of systemd.unit(5) that the log resolves.
 
-Law 1: a start or stop request applies to every unit that the same job of PID 1 would reach. A stop reaches a
-       unit with RequiresAny= only from the last of its providers.
-Law 2: a unit that stops with another unit remains wanted. If it could run without that unit, or has outlived
-       it, it is *kept down* (``Row.stopped_with``) until either is started (docs/safety.md, 6.4).
-Law 3: the consequences of an exit are finite. A cycle of OnFailure= and OnSuccess= is followed CIRCLES_MAX
-       times, and no unit is upheld whose start would stop a wanted unit.
+Invariant 1: a start or stop request applies to every unit that the same job of PID 1 would reach. A stop
+    reaches a unit with RequiresAny= only from the last of its providers.
+Invariant 2: a unit that stops with another unit remains wanted. If it could run without that unit, or has
+    outlived it, it is *kept down* (``Row.stopped_with``) until either is started (docs/safety.md, 6.4).
+Invariant 3: the consequences of an exit are finite. A cycle of OnFailure= and OnSuccess= is followed
+    CIRCLES_MAX times, and no unit is upheld whose start would stop a wanted unit.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
@@ -223,7 +223,7 @@ class Transaction:
                 other: revision for other, revision in row.stopped_with.items() if other not in causes
             }
             self.touched[row.unit] = None
-            self._uphold_anew(row)
+            self._uphold_again(row)
 
     def stop_conflicts(self, units: Iterable[UnitName]) -> None:
         """Stop the units that conflict with ``units``, which are about to start."""
@@ -259,7 +259,7 @@ class Transaction:
     def came_up(self, row: Row) -> None:
         """Handle the first instance of a per-node unit coming up, which needs no start request."""
         self.release_stopped_with([row.unit])
-        self._uphold_anew(row)
+        self._uphold_again(row)
         self.settle()
 
     def serves(self, row: Row) -> None:
@@ -492,7 +492,7 @@ class Transaction:
         providers = (*spec.pulled_in, *spec.requisite) if spec is not None else ()
         self._loose |= dict.fromkeys((row.unit, *providers, *conflicts))
 
-    def _uphold_anew(self, row: Row) -> None:
+    def _uphold_again(self, row: Row) -> None:
         """Queue for settle() the units that a returning unit upholds, if they were stopped meanwhile."""
         upheld = (self._rows.get(name) for name in (row.spec.upholds if row.spec is not None else ()))
         stopped = (one for one in upheld if one is not None and one.desired is Desired.STOPPED)

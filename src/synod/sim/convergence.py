@@ -127,7 +127,8 @@ def _needs_watchdog(node: Node) -> bool:
     """Whether a node has an exclusive unit or is self-fencing. If not, a quorum loss must not reset it."""
     view = node.view
     return bool(
-        view.is_self_fencing or any(view.is_exclusive(unit) for unit in (*node.charges, *view.live_units))
+        view.is_self_fencing
+        or any(view.is_exclusive(unit) for unit in (*node.tracked_units, *view.live_units))
     )
 
 

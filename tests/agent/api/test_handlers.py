@@ -42,7 +42,7 @@ class Agent:
         await turns(1)
         return self.gates
 
-    async def read_surely(self, unit: UnitName) -> LocalUnit:
+    async def read_retrying(self, unit: UnitName) -> LocalUnit:
         await turns(5)
         return LocalUnit(unit=unit, job="start")
 

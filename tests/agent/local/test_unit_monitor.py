@@ -24,7 +24,7 @@ class Generated:
     def check(self) -> SimpleNamespace:
         self.readings += 1
         assert self.home is not None
-        self.home.accompany((DB,))
+        self.home.track((DB,))
         return SimpleNamespace(restored=(), ungated=(), needs_reload=False)
 
     def problems(self) -> tuple[str, ...]:

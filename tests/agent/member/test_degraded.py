@@ -34,7 +34,7 @@ class Pid1(Manager, JobRunner):
         has_rest = self.units[unit].active == "active" and unit != WATCHDOG
         self.units[unit] = replace(self.units[unit], active="inactive", is_populated=has_rest)
 
-    async def read_surely(self, unit: UnitName) -> LocalUnit:
+    async def read_retrying(self, unit: UnitName) -> LocalUnit:
         return self.units[unit]
 
 

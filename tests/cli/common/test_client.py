@@ -11,7 +11,7 @@ from synod.base.errors import IndefiniteError, NoAgentError, NotPermittedError, 
 from synod.base.exits import ExitStatus
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.cli.common import client
-from synod.cli.common.client import AgentError, Answer, MisunderstoodError, Question, ask
+from synod.cli.common.client import AgentError, Answer, BadReplyError, Question, ask
 from tests.cli.scripted_agent import ScriptedAgent, Synodctl, final
 
 NOT_RUNNING = "the agent of this node is not running; start it with: systemctl start synod.service"
@@ -107,7 +107,7 @@ def test_an_agent_that_hangs_up_leaves_a_change_unknown(agent: ScriptedAgent, sc
 ])  # fmt: skip
 def test_garbage_is_no_answer(agent: ScriptedAgent, garbage: bytes) -> None:
     agent.answers(garbage)
-    with pytest.raises(MisunderstoodError, match="cannot parse the agent's reply"):
+    with pytest.raises(BadReplyError, match="cannot parse the agent's reply"):
         asked(is_query=True)
     with pytest.raises(IndefiniteError, match="cannot parse the agent's reply; 'do' may have taken effect"):
         asked(is_query=False)
@@ -126,7 +126,7 @@ def test_an_endless_answer_is_cut_off(agent: ScriptedAgent, monkeypatch: pytest.
             connection.sendall(b"x" * 65536)
 
     agent.answers(flood)
-    with pytest.raises(MisunderstoodError):
+    with pytest.raises(BadReplyError):
         asked(is_query=True)
 
 

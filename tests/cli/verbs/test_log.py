@@ -18,7 +18,7 @@ from tests.paths import GOLDEN
 
 NOBODY = 65534
 GOLDEN_LOG = GOLDEN / "wal/format-2.wal"
-CURE = "'synodctl leave --force' on it and 'synodctl remove' on another node, then let it join again\n"
+HINT = "'synodctl leave --force' on it and 'synodctl remove' on another node, then let it join again\n"
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ def test_a_flipped_bit_is_one_line_with_its_place_and_a_hint(log: Path, synodctl
         ran = synodctl("log", verb, str(log))
         assert (ran.status, ran.err.count("\n")) == (1, 1)
         assert ran.err.startswith(f"synodctl: '{log}' is damaged at offset {frames[1]}: ")
-        assert ran.err.endswith(CURE)
+        assert ran.err.endswith(HINT)
 
 
 def test_what_is_whole_before_the_damage_is_printed(log: Path, synodctl: Synodctl) -> None:
@@ -77,7 +77,7 @@ def test_a_snapshot_that_does_not_fit_is_one_line(
     ran = synodctl("log", "check", str(log))
     assert (ran.status, ran.out, ran.err.count("\n")) == (1, "", 1)
     assert reason in ran.err
-    assert ran.err.endswith(CURE)
+    assert ran.err.endswith(HINT)
 
 
 def test_a_log_that_is_about_to_begin_anew_fits(log: Path, synodctl: Synodctl) -> None:

@@ -165,7 +165,7 @@ def new_leader_answers_reads_before_its_first_commit(patch: pytest.MonkeyPatch) 
 
 @caught_by(*TWO_TRUTHS)
 def pair_is_left_without_the_word_of_both(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("synod.log.raft.state.electorates", lambda views: (views[-1].voters,))
+    patch.setattr("synod.log.raft.state.voter_sets", lambda views: (views[-1].voters,))
 
 
 @caught_by(*TWO_TRUTHS)
@@ -250,7 +250,7 @@ def whole_log_is_acknowledged_not_what_was_verified(patch: pytest.MonkeyPatch) -
 
 @caught_by("election by a majority", *TWO_TRUTHS)
 def learner_counts_as_a_voter(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(State, "electorates", property(lambda self: (self.views.current.members,)))
+    patch.setattr(State, "voter_sets", property(lambda self: (self.views.current.members,)))
 
 
 @caught_by(*TWO_TRUTHS)

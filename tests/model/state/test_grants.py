@@ -243,7 +243,7 @@ def test_only_the_last_alarms_are_kept(log: Log) -> None:
     assert log.state.alarms[-1] == (log.index, Alarm(node=A, unit=DB, text=str(ALARMS_MAX + 4)))
 
 
-# Laws
+# Invariants
 
 _specs = st.sampled_from([None, DB_SPEC, UnitSpec(unit=DB, instances=2)])
 _nodes = st.sampled_from([A, B])

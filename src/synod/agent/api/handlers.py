@@ -140,7 +140,7 @@ class Handlers:
         match verb:
             case "place":
                 await self._agent.know(unit)
-                return requests.GateRequest(unit=unit, job=(await self._agent.jobs.read_surely(unit)).job)
+                return requests.GateRequest(unit=unit, job=(await self._agent.jobs.read_retrying(unit)).job)
             case "want":
                 await self._agent.know(unit)
                 # The mirror has a job, so the engine need not start it as well.
@@ -149,9 +149,9 @@ class Handlers:
                 return requests.AwaitRequest(unit=unit)
             case "release":
                 since = await self._agent.jobs.stopping_since(hold_of(unit))
-                seen = await self._agent.jobs.read_surely(unit)
+                seen = await self._agent.jobs.read_retrying(unit)
                 # Refresh the hold too: an outdated update would show it as up, as if it had started again.
-                await self._agent.jobs.read_surely(hold_of(unit))
+                await self._agent.jobs.read_retrying(hold_of(unit))
                 return requests.HoldRequest(
                     unit=unit, job=seen.job, is_masked=seen.load == "masked", has_failed=seen.has_failed,
                     since=since,
@@ -215,7 +215,7 @@ class Handlers:
             case "status" | "list-nodes" | "list-units" | "list-tickets" | "show" | "why" | "bounds":
                 await self._view(client, self._agent.require_member(), method, params)
             case "state" | "daemon-reload" | "times":
-                client.answer(0, data=await self._rehearse(self._agent.require_member(), method, params))
+                client.answer(0, data=await self._serve_plan(self._agent.require_member(), method, params))
             case "migrate-log":
                 member = self._agent.require_member()
                 move = requests.MoveLog(successor=await member.require_ready_to_move())
@@ -228,7 +228,7 @@ class Handlers:
                     self._leaving[client.number] = None
                 member.feed(RequestReceived(client=client.number, request=_request(method, params)))
 
-    async def _rehearse(self, member: RunningMember, method: str, params: Params) -> Json:
+    async def _serve_plan(self, member: RunningMember, method: str, params: Params) -> Json:
         """Serve the methods that ``synodctl plan`` and ``synodctl apply`` need.
 
         ``state`` returns the replicated state, and which of the given units are up on this node. ``times``
@@ -244,7 +244,7 @@ class Handlers:
         if not node.log_core.quorate:
             raise NotQuorateError("the cluster has no quorum, so no plan can be computed")
         units = _units(params)
-        active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_surely(unit)).is_up]
+        active: list[Json] = [unit for unit in units if (await self._agent.jobs.read_retrying(unit)).is_up]
         return {"node": node.view.me, "image": _image(node.state), "active": active}
 
     async def _view(self, client: Client, member: RunningMember, method: str, params: Params) -> None:

@@ -14,7 +14,7 @@ from typing import Final
 from synod.base.errors import SynodError
 from synod.base.ids import UnitName
 from synod.base.messages import MessageId
-from synod.engine.protocol.effects import TurnAway
+from synod.engine.protocol.effects import RefuseActivation
 from synod.host.journal import Journal, Priority
 from synod.host.systemd.activation import Activation
 from synod.host.systemd.manager import Manager
@@ -23,7 +23,7 @@ _logger: Final = logging.getLogger(__name__)
 
 
 class ActivationFilter:
-    """Executes TurnAway effects."""
+    """Executes RefuseActivation effects."""
 
     def __init__(self, activation: Activation, manager: Manager, journal: Journal) -> None:
         self._activation = activation
@@ -31,13 +31,13 @@ class ActivationFilter:
         self._journal = journal
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def reject(self, effect: TurnAway) -> None:
+    def reject(self, effect: RefuseActivation) -> None:
         """Reject the activation in a background task."""
-        task = asyncio.get_running_loop().create_task(self._turn_away(effect))
+        task = asyncio.get_running_loop().create_task(self._refuse(effect))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _turn_away(self, effect: TurnAway) -> None:
+    async def _refuse(self, effect: RefuseActivation) -> None:
         unit = effect.unit
         try:
             await self._activation.refuse_callers(unit, effect.text)
@@ -55,7 +55,7 @@ class ActivationFilter:
             _logger.warning("Cannot reject the activation request for '%s': %s", unit, error)
 
 
-def _advice(trigger: UnitName, effect: TurnAway) -> str:
+def _advice(trigger: UnitName, effect: RefuseActivation) -> str:
     if effect.is_elsewhere:
         both = f"annotate '{trigger}' too, and give '{effect.unit}' ColocateWith={trigger}"
         return f"to run both on the same node, {both}"

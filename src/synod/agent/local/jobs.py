@@ -104,7 +104,7 @@ class JobRunner:
             del self._prepared[unit]
 
     async def _look(self, effect: RefreshUnit) -> None:
-        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=await self.read_surely(effect.unit)))
+        self._feed(UnitRefreshed(refresh_id=effect.refresh_id, unit=await self.read_retrying(effect.unit)))
 
     def _spawn(self, work: Coroutine[object, object, object]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -147,7 +147,7 @@ class JobRunner:
         self.linger(seen)
         return seen
 
-    async def read_surely(self, unit: UnitName) -> LocalUnit:
+    async def read_retrying(self, unit: UnitName) -> LocalUnit:
         """Read a unit's state, retrying until PID 1 answers."""
         while (seen := await self.read(unit)).is_unclear:  # noqa: ASYNC110 (there is no signal)
             await asyncio.sleep(RECHECK_SEC)

@@ -114,7 +114,7 @@ class UnitMonitor:
         self._defaults = defaults
         """The defaults from synod.conf(5) for keys that an annotation does not set."""
         self._watched: dict[UnitName, None] = {}
-        self._charges: tuple[UnitName, ...] = ()
+        self._tracked_units: tuple[UnitName, ...] = ()
         self._mentioned: dict[UnitName, None] = {}
         """Template instances that a client, the log or a spec has named. PID 1 may not have loaded them."""
         self._is_about_to_watch = False
@@ -150,10 +150,10 @@ class UnitMonitor:
             _logger.warning("Cannot read the annotation of '%s': %s", unit, error)
             self._reread.set()
 
-    def accompany(self, charges: tuple[UnitName, ...]) -> None:
+    def track(self, tracked_units: tuple[UnitName, ...]) -> None:
         """Keep watching the units that this node is responsible for, even without their annotations."""
-        self._charges = charges
-        if not self._is_about_to_watch and any(unit not in self._watched for unit in charges):
+        self._tracked_units = tracked_units
+        if not self._is_about_to_watch and any(unit not in self._watched for unit in tracked_units):
             self._reread.set()
 
     # Signals from PID 1
@@ -253,7 +253,7 @@ class UnitMonitor:
             new = [unit for unit in await self._annotated() if unit not in found]
             specs = await _read_each(new, lambda unit: self._spec(unit, host, is_loaded=unit in loaded))
             found |= zip(new, specs, strict=True)
-            named = (name for unit in new if (spec := found[unit]) is not None for name in spec.summoned)
+            named = (name for unit in new if (spec := found[unit]) is not None for name in spec.may_trigger)
             self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
             if not new:
                 break
@@ -311,7 +311,7 @@ class UnitMonitor:
             )
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
-        for unit in self._charges:
+        for unit in self._tracked_units:
             wanted |= dict.fromkeys((unit, hold_of(unit)))
         for unit in [unit for unit in self._watched if unit not in wanted]:
             self.manager.unwatch(unit)
@@ -322,8 +322,8 @@ class UnitMonitor:
     async def _read_units(self) -> tuple[LocalUnit, ...]:
         """Read every watched unit that PID 1 has loaded; the others are inactive."""
         listed = [row.unit for row in await self.manager.list_units(["*"]) if row.unit in self._watched]
-        # Also read the charges that are not listed: a grant ends only when its unit was seen to be down.
-        read = await _read_each(list(dict.fromkeys([*listed, *self._charges])), self.jobs.read)
+        # Also read tracked units that are not listed: a grant ends only when its unit was seen to be down.
+        read = await _read_each(list(dict.fromkeys([*listed, *self._tracked_units])), self.jobs.read)
         # A change after a unit's read was already reported. Use that state, because the read is older.
         return tuple(map(self.jobs.latest, read))
 

@@ -35,7 +35,7 @@ from synod.log.runtime.clock import now
 
 OVERDUE_SEC: Final = 0.3
 """Allowance after expiry for a late timer of PID 1 and its kill. Other nodes wait 0.5 s longer."""
-TOLD_SEC: Final = 0.05
+JOURNAL_FLUSH_SEC: Final = 0.05
 """How long the reset waits for its message to be written to the journal."""
 RB_AUTOBOOT: Final = 0x01234567
 
@@ -59,7 +59,7 @@ def reset_machine() -> None:
     text = "The lease of this node has expired, but PID 1 did not reset the node. Resetting it now."
     teller = threading.Thread(target=_logger.critical, args=(text,), daemon=True)
     teller.start()  # in a thread, because journald may be stalled as well
-    teller.join(TOLD_SEC)
+    teller.join(JOURNAL_FLUSH_SEC)
     ctypes.CDLL(None).reboot(RB_AUTOBOOT)
 
 

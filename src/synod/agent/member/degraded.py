@@ -4,10 +4,10 @@
 The node may have forgotten a vote or an acknowledged entry, so it opens no log and no stream. To the other
 nodes it looks like a node whose agent is not running.
 
-Law 1: no exclusive unit starts on this node, not even by Restart=.
-Law 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine, because
-       nothing renews the lease. Without a watchdog they keep running: the other nodes know that the node is
-       unmanaged, or have a fence device for it.
+Invariant 1: no exclusive unit starts on this node, not even by Restart=.
+Invariant 2: if the watchdog is armed, exclusive units are stopped in order before it resets the machine,
+    because nothing renews the lease. Without a watchdog they keep running: the other nodes know that the
+    node is unmanaged, or have a fence device for it.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ class DegradedMode:
 
     async def yield_lease(self) -> None:
         """Stop the exclusive units if the watchdog is armed for them."""
-        if (await self._jobs.read_surely(WATCHDOG)).active != "active":
+        if (await self._jobs.read_retrying(WATCHDOG)).active != "active":
             return
         try:
             await self.clear()
@@ -84,7 +84,7 @@ class DegradedMode:
     async def _stop(self, unit: UnitName) -> None:
         """Close the gate, then stop the unit until it has no job and no process (docs/safety.md, 2.2)."""
         self._gate_files.remove_grant(unit)
-        while not (seen := await self._jobs.read_surely(unit)).is_gone:
+        while not (seen := await self._jobs.read_retrying(unit)).is_gone:
             if not seen.is_still:
                 with suppress(SynodError):  # the unit is read again, whatever the job's result
                     await self._manager.stop_unit(unit, urgent=True)

@@ -84,7 +84,7 @@ class Executor:
                 self._jobs.refresh(effect)
             case effects.Reply(client=client, status=status, text=text):
                 self._clients.answer(client, status, text)
-            case effects.TurnAway():
+            case effects.RefuseActivation():
                 self._activation_filter.reject(effect)
             case effects.ShowStatus(client=client, text=text):
                 self._clients.status(client, text)

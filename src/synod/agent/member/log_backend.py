@@ -28,7 +28,7 @@ from synod.log.runtime.clock import SystemEntropy
 from synod.log.runtime.etcd_gateway import Endpoint, Gateway
 from synod.log.runtime.writer import LogWriter, create_log
 from synod.log.wal.files import reporting
-from synod.log.wal.replay import CURE
+from synod.log.wal.replay import REJOIN_HINT
 from synod.net.sockets import explain
 
 PLACES: Final = {EMBEDDED: "on its nodes", ETCD: "in etcd"}
@@ -203,7 +203,7 @@ def _open_cache(
         try:
             return opened()
         except StorageError as error:
-            fault = str(error).removesuffix(f"; {CURE}")
+            fault = str(error).removesuffix(f"; {REJOIN_HINT}")
             _logger.warning("Discarding the local cache of the etcd log: %s", fault)
     try:
         with reporting(f"recreating '{files.record}'"):

@@ -17,7 +17,7 @@ from synod.base.ids import NodeName, is_node_name
 from synod.config.schema import EMBEDDED
 from synod.host.paths import Paths
 from synod.log.wal.frames import Identity
-from synod.log.wal.replay import CURE
+from synod.log.wal.replay import REJOIN_HINT
 from synod.net.files import read_file, remove_file, write_file
 
 _BYTES_MAX: Final = 1 << 20
@@ -79,11 +79,13 @@ class MembershipFiles:
             members = tuple(Member(**member) for member in data.pop("members"))
             membership = Membership(members=members, **data)
         except (ValueError, TypeError, KeyError, AttributeError) as error:
-            raise LostError(f"'{self._facts}' is damaged ({error}); {CURE}") from None
+            raise LostError(f"'{self._facts}' is damaged ({error}); {REJOIN_HINT}") from None
         except NotConfiguredError:
-            raise LostError(f"'{self._facts}' is missing; {CURE}") from None
+            raise LostError(f"'{self._facts}' is missing; {REJOIN_HINT}") from None
         if not is_node_name(membership.node):
-            raise LostError(f"'{self._facts}' is damaged: '{membership.node}' is not a node name; {CURE}")
+            raise LostError(
+                f"'{self._facts}' is damaged: '{membership.node}' is not a node name; {REJOIN_HINT}"
+            )
         return membership
 
     def save(self, membership: Membership) -> None:

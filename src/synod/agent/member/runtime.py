@@ -263,9 +263,9 @@ class RunningMember:
         while True:
             await self._members_timer.take()
             if seen != (news := (self.node.state.applied, self.node.readiness.sequence)):
-                # Only after a change, because computing the charges visits every unit.
+                # Only after a change, because listing the tracked units visits every unit.
                 seen = news
-                self._unit_monitor.accompany(self.node.charges)
+                self._unit_monitor.track(self.node.tracked_units)
             members = self.members()
             self._fencer.members_are(self._others())
             if not self.node.view.is_registered:

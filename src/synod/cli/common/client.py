@@ -44,7 +44,7 @@ class AgentError(SynodError):
         self.status = status
 
 
-class MisunderstoodError(SynodError):
+class BadReplyError(SynodError):
     """The agent's reply to a query cannot be parsed. Nothing was changed."""
 
 
@@ -75,7 +75,7 @@ def ask(question: Question, progress: Callable[[str], None]) -> Answer:
 
     Raises NoAgentError or NotPermittedError if the request could not be sent, and AgentError if the agent
     refused it. After TimedOutError or IndefiniteError the outcome of a change is unknown. A query raises
-    NoAgentError if the agent closes the connection, and MisunderstoodError if the reply cannot be parsed.
+    NoAgentError if the agent closes the connection, and BadReplyError if the reply cannot be parsed.
     """
     deadline = time.monotonic() + question.timeout_usec / USEC_PER_SEC
     with _connect(question.timeout_usec) as connection:
@@ -127,7 +127,7 @@ def _messages(
     for answer in _lines(connection, deadline):
         message = _parse(answer) if answer is not None else None
         if message is None:
-            raise _misunderstood(question)
+            raise _bad_reply(question)
         yield message
 
 
@@ -191,9 +191,9 @@ def _broken_off(question: Question) -> SynodError:
     )
 
 
-def _misunderstood(question: Question) -> SynodError:
+def _bad_reply(question: Question) -> SynodError:
     if question.is_query:
-        return MisunderstoodError(f"{BAD_REPLY}; try: systemctl restart synod.service")
+        return BadReplyError(f"{BAD_REPLY}; try: systemctl restart synod.service")
     return IndefiniteError(
         f"cannot parse the agent's reply; '{question.method}' may have taken effect; see: synodctl status"
     )

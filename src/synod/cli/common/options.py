@@ -119,7 +119,7 @@ def _all(*options: Callable[[Command], Command]) -> Callable[[Command], Command]
     return decorate
 
 
-talk_options = _all(quiet_option, verbose_option, timeout_option)
+request_options = _all(quiet_option, verbose_option, timeout_option)
 """For every command that sends a request to the agent."""
 data_options = _all(json_option, no_legend_option, no_pager_option)
 """For every command that prints data."""

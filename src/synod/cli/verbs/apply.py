@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from synod.base.errors import RefusedError, StalePlanError, SynodError
-from synod.cli.common.options import Session, json_option, pass_session, talk_options
+from synod.cli.common.options import Session, json_option, pass_session, request_options
 from synod.cli.verbs.plan import Proposal, propose
 from synod.host.paths import Paths
 
@@ -23,7 +23,7 @@ _DIRECTORY_MODE = 0o755
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE...", type=click.Path(path_type=Path))
 @click.option("--plan-id", metavar="ID", default=None, help="Refuse if the plan with this ID is stale.")
-@talk_options
+@request_options
 @json_option
 @pass_session
 def apply(session: Session, files: tuple[Path, ...], plan_id: str | None) -> None:

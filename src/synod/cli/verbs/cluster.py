@@ -14,7 +14,7 @@ from synod.base.errors import (
 )
 from synod.cli.common.client import AgentError
 from synod.cli.common.names import Address, Node
-from synod.cli.common.options import Session, data_options, json_option, pass_session, talk_options
+from synod.cli.common.options import Session, data_options, json_option, pass_session, request_options
 from synod.cli.common.output import Output
 from synod.cli.verbs.unit import Rows, an_object, local_fallback, objects, print_units
 
@@ -30,7 +30,7 @@ _address_option = click.option(
 @click.option("--name", "cluster", required=True, metavar="CLUSTER", help="Name of the new cluster.")
 @_address_option
 @json_option
-@talk_options
+@request_options
 @pass_session
 def init(session: Session, cluster: str, address: tuple[str, int | None] | None) -> None:
     """Create a cluster on this node, and print the command that adds another node."""
@@ -50,7 +50,7 @@ def init(session: Session, cluster: str, address: tuple[str, int | None] | None)
 
 @click.command()
 @json_option
-@talk_options
+@request_options
 @pass_session
 def token(session: Session) -> None:
     """Print a new single-use token with which a node can join."""
@@ -67,7 +67,7 @@ def token(session: Session) -> None:
 @click.option("--role", type=click.Choice(ROLES), default="automatic", show_default=True,
               help="Whether this node votes; a witness votes and runs no units.")
 @_address_option
-@talk_options
+@request_options
 @pass_session
 def join(session: Session, member: tuple[str, int | None], join_token: str, role: str,
          address: tuple[str, int | None] | None) -> None:
@@ -89,7 +89,7 @@ def join(session: Session, member: tuple[str, int | None], join_token: str, role
 
 @click.command()
 @click.option("--force", is_flag=True, help="Leave even without a quorum; the cluster is not notified.")
-@talk_options
+@request_options
 @pass_session
 def leave(session: Session, force: bool) -> None:
     """Stop this node's exclusive units and leave the cluster."""
@@ -98,7 +98,7 @@ def leave(session: Session, force: bool) -> None:
 
 @click.command()
 @click.argument("node", type=Node())
-@talk_options
+@request_options
 @pass_session
 def remove(session: Session, node: str) -> None:
     """Remove a node that has left or was fenced; its certificate is no longer accepted."""
@@ -108,7 +108,7 @@ def remove(session: Session, node: str) -> None:
 @click.command("confirm-off")
 @click.argument("node", type=Node())
 @click.option("--yes", is_flag=True, help="The machine is powered off; Synod cannot verify this.")
-@talk_options
+@request_options
 @pass_session
 def confirm_off(session: Session, node: str, yes: bool) -> None:
     """Confirm that a lost node is powered off, so that its units can start elsewhere."""
@@ -122,7 +122,7 @@ def confirm_off(session: Session, node: str, yes: bool) -> None:
 
 @click.command()
 @click.argument("node", type=Node())
-@talk_options
+@request_options
 @pass_session
 def drain(session: Session, node: str) -> None:
     """Move the exclusive units off a node, and place no more there."""
@@ -131,7 +131,7 @@ def drain(session: Session, node: str) -> None:
 
 @click.command()
 @click.argument("node", type=Node())
-@talk_options
+@request_options
 @pass_session
 def undrain(session: Session, node: str) -> None:
     """Let a drained node run units again."""
@@ -139,7 +139,7 @@ def undrain(session: Session, node: str) -> None:
 
 
 @click.command()
-@talk_options
+@request_options
 @pass_session
 def pause(session: Session) -> None:
     """Suspend automatic starts, stops, moves and recovery in the whole cluster."""
@@ -147,7 +147,7 @@ def pause(session: Session) -> None:
 
 
 @click.command()
-@talk_options
+@request_options
 @pass_session
 def resume(session: Session) -> None:
     """End a pause, and recover the units that went down during it."""
@@ -158,7 +158,7 @@ def resume(session: Session) -> None:
 @click.argument("node", type=Node())
 @click.argument("name")
 @click.argument("value")
-@talk_options
+@request_options
 @pass_session
 def set_attribute(session: Session, node: str, name: str, value: str) -> None:
     """Set an attribute of a node, for use in placement; an empty VALUE removes it."""
@@ -168,7 +168,7 @@ def set_attribute(session: Session, node: str, name: str, value: str) -> None:
 @click.command("get-attribute")
 @click.argument("node", type=Node())
 @click.argument("name", required=False)
-@talk_options
+@request_options
 @data_options
 @pass_session
 def get_attribute(session: Session, node: str, name: str | None) -> None:
@@ -188,7 +188,7 @@ def get_attribute(session: Session, node: str, name: str | None) -> None:
 
 
 @click.command("list-nodes")
-@talk_options
+@request_options
 @data_options
 @pass_session
 def list_nodes(session: Session) -> None:
@@ -201,7 +201,7 @@ def list_nodes(session: Session) -> None:
 
 
 @click.command()
-@talk_options
+@request_options
 @data_options
 @pass_session
 def status(session: Session) -> None:

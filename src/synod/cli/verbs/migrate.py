@@ -7,7 +7,7 @@ from typing import Final
 import click
 
 from synod.base.errors import IndefiniteError, SynodError
-from synod.cli.common.options import Session, pass_session, talk_options
+from synod.cli.common.options import Session, pass_session, request_options
 from synod.cli.verbs.unit import an_object
 
 MOVE_SEC: Final = 60.0
@@ -16,7 +16,7 @@ POLL_SEC: Final = 0.25
 
 
 @click.command()
-@talk_options
+@request_options
 @pass_session
 def migrate(session: Session) -> None:
     """Migrate the log to etcd, or back to the nodes.

@@ -14,8 +14,8 @@ from synod.base.codec import MalformedError
 from synod.base.exits import ExitStatus
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec, format_span
-from synod.cli.common.client import BAD_REPLY, MisunderstoodError
-from synod.cli.common.options import Session, data_options, pass_session, talk_options
+from synod.cli.common.client import BAD_REPLY, BadReplyError
+from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.unit import an_object
 from synod.config.edits import Edit, edits, place, subject
 from synod.config.settings import load_host
@@ -56,11 +56,11 @@ def propose(session: Session, files: Sequence[Path]) -> Proposal:
     answer = an_object(session.query("state", {"units": list(dict.fromkeys(map(subject, files)))}))
     image, here, active = answer.get("image"), answer.get("node"), answer.get("active")
     if not isinstance(image, str) or not isinstance(here, str) or not isinstance(active, list):
-        raise MisunderstoodError(BAD_REPLY)
+        raise BadReplyError(BAD_REPLY)
     try:
         state = decode_state(b64decode(image, validate=True))
     except (MalformedError, ValueError):
-        raise MisunderstoodError(BAD_REPLY) from None
+        raise BadReplyError(BAD_REPLY) from None
     root = Paths.from_environment().root
     return Proposal(
         state=state,
@@ -73,7 +73,7 @@ def propose(session: Session, files: Sequence[Path]) -> Proposal:
 
 @click.command()
 @click.argument("files", nargs=-1, metavar="[FILE]...", type=click.Path(path_type=Path))
-@talk_options
+@request_options
 @data_options
 @pass_session
 def plan(session: Session, files: tuple[Path, ...]) -> int:

@@ -4,7 +4,7 @@
 import click
 from click.shell_completion import CompletionItem
 
-from synod.cli.common.options import Session, pass_session, talk_options
+from synod.cli.common.options import Session, pass_session, request_options
 from synod.model.attributes import PROPERTIES, check_property
 
 
@@ -38,7 +38,7 @@ class Property(click.ParamType):
 
 @click.command("set-property")
 @click.argument("assignment", type=Property(), metavar="NAME=VALUE")
-@talk_options
+@request_options
 @pass_session
 def set_property(session: Session, assignment: tuple[str, str]) -> None:
     """Set a property of the whole cluster, such as Strategy=balanced.

@@ -5,7 +5,7 @@ import click
 
 from synod.base.usec import USEC_PER_SEC
 from synod.cli.common.names import Ticket
-from synod.cli.common.options import Session, data_options, pass_session, talk_options
+from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING
 from synod.cli.verbs.unit import objects
 from synod.log.wal.times import show
@@ -17,7 +17,7 @@ COLUMNS = ("TICKET", "STATE", "SINCE", "UNITS")
 @click.command()
 @click.argument("verb", type=click.Choice(tuple(map(str, TicketVerb))), metavar="VERB")
 @click.argument("name", type=Ticket(), metavar="TICKET")
-@talk_options
+@request_options
 @pass_session
 def ticket(session: Session, verb: str, name: str) -> None:
     """Grant or revoke a ticket, which units with Ticket= need in order to run.
@@ -29,7 +29,7 @@ def ticket(session: Session, verb: str, name: str) -> None:
 
 
 @click.command("list-tickets")
-@talk_options
+@request_options
 @data_options
 @pass_session
 def list_tickets(session: Session) -> None:

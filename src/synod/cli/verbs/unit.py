@@ -9,9 +9,9 @@ import click
 
 from synod.base.errors import NoAgentError, TimedOutError
 from synod.base.usec import Usec, format_span
-from synod.cli.common.client import BAD_REPLY, MisunderstoodError
+from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.names import Node, Unit
-from synod.cli.common.options import Session, data_options, pass_session, talk_options
+from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.common.output import NOTHING, Output
 from synod.host.paths import Paths
 
@@ -26,7 +26,7 @@ Rows = list[Mapping[str, object]]
 
 
 @click.command("list-units")
-@talk_options
+@request_options
 @data_options
 @pass_session
 def list_units(session: Session) -> None:
@@ -41,7 +41,7 @@ def list_units(session: Session) -> None:
 
 @click.command()
 @unit_argument
-@talk_options
+@request_options
 @data_options
 @pass_session
 def show(session: Session, unit: str) -> None:
@@ -63,7 +63,7 @@ def show(session: Session, unit: str) -> None:
 @click.command()
 @unit_argument
 @click.option("--wait", is_flag=True, help="Wait until the unit is active, or cannot be started.")
-@talk_options
+@request_options
 @pass_session
 def start(session: Session, unit: str, wait: bool) -> None:
     """Start a unit, and the units that it requires, on the nodes that the cluster chooses."""
@@ -73,7 +73,7 @@ def start(session: Session, unit: str, wait: bool) -> None:
 @click.command()
 @unit_argument
 @click.option("--wait", is_flag=True, help="Wait until no instance of the unit is running.")
-@talk_options
+@request_options
 @pass_session
 def stop(session: Session, unit: str, wait: bool) -> None:
     """Stop every instance of a unit, after the units that depend on it."""
@@ -83,7 +83,7 @@ def stop(session: Session, unit: str, wait: bool) -> None:
 @click.command()
 @unit_argument
 @click.option("--wait", is_flag=True, help="Has no effect: restart always waits for the unit.")
-@talk_options
+@request_options
 @pass_session
 def restart(session: Session, unit: str, wait: bool) -> None:
     """Restart a unit on every node that runs it, or start it if it is not running."""
@@ -94,7 +94,7 @@ def restart(session: Session, unit: str, wait: bool) -> None:
 @click.command()
 @unit_argument
 @click.argument("node", type=Node())
-@talk_options
+@request_options
 @pass_session
 def move(session: Session, unit: str, node: str) -> None:
     """Move a unit to a node. The unit is not pinned there, and can still fail over."""
@@ -105,7 +105,7 @@ def move(session: Session, unit: str, node: str) -> None:
 @unit_argument
 @click.option("--from", "node", type=Node(), required=True, metavar="NODE",
               help="The node whose annotation is adopted.")
-@talk_options
+@request_options
 @pass_session
 def adopt(session: Session, unit: str, node: str) -> None:
     """Apply one node's annotation of a unit to the whole cluster, if the nodes disagree."""
@@ -113,7 +113,7 @@ def adopt(session: Session, unit: str, node: str) -> None:
 
 
 @click.command("bounds")
-@talk_options
+@request_options
 @data_options
 @pass_session
 def list_bounds(session: Session) -> None:
@@ -144,7 +144,7 @@ def span(value: object) -> str:
     if value is None:
         return "never"
     if not isinstance(value, int):
-        raise MisunderstoodError(BAD_REPLY)
+        raise BadReplyError(BAD_REPLY)
     return format_span(Usec(value))
 
 
@@ -184,16 +184,16 @@ def print_units(output: Output, data: object) -> None:
 
 
 def an_object(value: object) -> Mapping[str, object]:
-    """Return the value if it is a JSON object; otherwise raise MisunderstoodError."""
+    """Return the value if it is a JSON object; otherwise raise BadReplyError."""
     if not isinstance(value, dict):
-        raise MisunderstoodError(BAD_REPLY)
+        raise BadReplyError(BAD_REPLY)
     return value
 
 
 def objects(value: object) -> list[Mapping[str, object]]:
-    """Return the value if it is an array of JSON objects; otherwise raise MisunderstoodError."""
+    """Return the value if it is an array of JSON objects; otherwise raise BadReplyError."""
     if not isinstance(value, list):
-        raise MisunderstoodError(BAD_REPLY)
+        raise BadReplyError(BAD_REPLY)
     return [an_object(item) for item in value]
 
 

@@ -13,9 +13,9 @@ import click
 from synod.base.codec import MalformedError
 from synod.base.errors import NoSuchObjectError
 from synod.base.ids import NodeName, UnitName
-from synod.cli.common.client import BAD_REPLY, MisunderstoodError
+from synod.cli.common.client import BAD_REPLY, BadReplyError
 from synod.cli.common.names import Node
-from synod.cli.common.options import Session, data_options, pass_session, talk_options
+from synod.cli.common.options import Session, data_options, pass_session, request_options
 from synod.cli.verbs.history import recall
 from synod.cli.verbs.unit import an_object, objects, unit_argument
 from synod.model.attributes import format_score
@@ -29,7 +29,7 @@ from synod.planner.whatif.dry_run import DryRun
               help="Show which changes would let the unit run on NODE.")  # fmt: skip
 @click.option("--at", "when", default=None, metavar="TIME",
               help="Explain the placement at a past time, or after a log entry.")  # fmt: skip
-@talk_options
+@request_options
 @data_options
 @pass_session
 def why(session: Session, unit: str, node: str | None, when: str | None) -> None:
@@ -60,7 +60,7 @@ def _find(image: str, unit: str, node: str | None) -> Answer:
     try:
         dry_run = DryRun(b64decode(image, validate=True))
     except (MalformedError, ValueError):
-        raise MisunderstoodError(BAD_REPLY) from None
+        raise BadReplyError(BAD_REPLY) from None
     return counterfactual(dry_run, UnitName(unit), NodeName(node) if node is not None else None)
 
 

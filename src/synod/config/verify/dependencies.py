@@ -71,7 +71,7 @@ def _target(view: View, unit: LoadedUnit, mention: Mention) -> Iterator[Finding]
 def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
     """Report each ordering or colocation cycle once, at an annotation that is part of it."""
     asked = dict.fromkeys(subjects)
-    for word, found in (("after", graph.order(view.units, view.host)), ("with", list(_company(view)))):
+    for word, found in (("after", graph.order(view.units, view.host)), ("with", list(_colocations(view)))):
         for circle in graph.cycles(found):
             members = [edge.later for edge in circle]
             if not any(member in asked for member in members):
@@ -85,7 +85,7 @@ def circles(view: View, subjects: Iterable[UnitName]) -> Iterator[Finding]:
             yield finding("cycle", told, file=edge.file, line=edge.line, unit=edge.later, hint=hint)
 
 
-def _company(view: View) -> Iterator[graph.Edge]:
+def _colocations(view: View) -> Iterator[graph.Edge]:
     """Yield an edge for each ColocateWith=, because the named unit has to be placed first."""
     for name in sorted(view.units):
         annotation = view.annotation(name)

@@ -44,7 +44,7 @@ def placement(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[
         return
     yield from _impossible(unit, annotation, spec)
     if spec.is_exclusive:
-        yield from _company(view, unit, company, spec)
+        yield from _colocations(view, unit, company, spec)
         yield from _too_close(view, unit, annotation, spec)
         yield from _useless_affinities(view, unit, annotation, spec)
     yield from _useless_preferences(unit, annotation, spec)
@@ -117,7 +117,7 @@ def _exclude(one: Condition, other: Condition) -> bool:
     return gap < 0 or (gap == 0 and (most.operator, least.operator) != (Operator.AT_MOST, Operator.AT_LEAST))
 
 
-def _company(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Iterator[Finding]:
+def _colocations(view: View, unit: LoadedUnit, mentions: list[Mention], spec: UnitSpec) -> Iterator[Finding]:
     """Report ColocateWith= units that have too few instances, or share no allowed node with this unit."""
     left: tuple[str, ...] | None = eligible(spec)
     for mention in mentions:

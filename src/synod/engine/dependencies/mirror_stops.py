@@ -70,7 +70,7 @@ class MirrorStops:
         has_begun = target in self._begun and self._begun[target] <= at
         return has_begun and (target in self._stopping or self._ended[target] >= at)
 
-    def is_surely_down(self, unit: UnitName) -> bool:
+    def is_known_down(self, unit: UnitName) -> bool:
         """Whether a unit is down and cannot have started unobserved. Its start may wait at a closed gate."""
         view = self._view
         return view.observed(unit).is_still and not view.may_be_starting(unit) and unit not in view.past_gate
@@ -82,7 +82,7 @@ class MirrorStops:
         unit and report the start as successful.
         """
         view = self._view
-        waiting = (name for name in units if name in self._gated and self.is_surely_down(name))
+        waiting = (name for name in units if name in self._gated and self.is_known_down(name))
         specs = (view.specs[name] for name in waiting if name in view.specs)
         return any(provider in spec.awaited or provider in spec.binds_to for spec in specs)
 

@@ -184,7 +184,7 @@ class Mirrors:
         mirror_stops = self._barriers.mirror_stops
         is_awaited = mirror_stops.would_cancel(provider, bound)
         is_kept = is_behind or is_awaited or any(map(self._is_alive, self._survivors(provider, users)))
-        may_run = [name for name in bound if not mirror_stops.is_surely_down(name)]
+        may_run = [name for name in bound if not mirror_stops.is_known_down(name)]
         if is_kept and not may_run:
             self._saved.save(provider, NO_BOUND_TARGET)
             self._view.outbox.enqueue([provider] if is_behind else [])
@@ -220,7 +220,7 @@ class Mirrors:
         if not view.observed(unit).is_gone:
             self._barriers.note_stopped_by(unit, provider)
             view.jobs.stop(unit)
-        elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_surely_down(unit):
+        elif provider in spec.binds_to and not spec.is_exclusive and not mirror_stops.is_known_down(unit):
             mirror_stops.note_unobserved(unit, provider)
             view.jobs.stop(unit)
 

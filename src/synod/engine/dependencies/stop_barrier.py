@@ -341,7 +341,7 @@ class StopBarriers:
             if not target.is_gone and not is_waiting and not self._readiness.is_confirmed(message.unit):
                 served.jobs[self.mirror_stops.stop(message.unit, target.unit, self._stop_done)] = None
         for name in propagated:
-            if self.mirror_stops.is_surely_down(name):
+            if self.mirror_stops.is_known_down(name):
                 continue
             if self._is_stopping_first(name, message.unit) or self._has_alternative(name, message.unit):
                 continue

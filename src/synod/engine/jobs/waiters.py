@@ -16,7 +16,7 @@ from synod.engine.dependencies.mirror_stops import CANCEL_DELAY_USEC
 from synod.engine.dependencies.mirrors import Mirrors
 from synod.engine.jobs.request_state import PendingAwait, PendingCommand, PendingGate, PendingRequest
 from synod.engine.jobs.resume import Resumption
-from synod.engine.protocol.effects import Reply, ShowStatus, TurnAway
+from synod.engine.protocol.effects import RefuseActivation, Reply, ShowStatus
 
 
 class Waiters:
@@ -54,7 +54,7 @@ class Waiters:
         """Reply with success to a start that another node has carried out."""
         if isinstance(request, PendingGate):
             self._view.outbox.report(MessageId.UNIT_RUNS_ELSEWHERE, PRIORITY_INFO, text, request.unit)
-            self._view.outbox.put(TurnAway(unit=request.unit, text=text, is_elsewhere=True))
+            self._view.outbox.put(RefuseActivation(unit=request.unit, text=text, is_elsewhere=True))
         self.end(request, ExitStatus.SUCCESS, text)
 
     def end(self, request: PendingRequest, status: ExitStatus, text: str) -> None:
@@ -63,7 +63,7 @@ class Waiters:
         if status and not isinstance(request, PendingCommand):
             self._view.outbox.report(MessageId.UNIT_REFUSED, PRIORITY_WARNING, text, request.unit)
         if status == ExitStatus.FAILURE and isinstance(request, PendingGate):
-            self._view.outbox.put(TurnAway(unit=request.unit, text=text))
+            self._view.outbox.put(RefuseActivation(unit=request.unit, text=text))
         self.reply(request.client, status, text)
         if status and isinstance(request, PendingAwait):
             self._end_dependents(request.unit, status, text)

@@ -151,7 +151,7 @@ class Reply:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TurnAway:
+class RefuseActivation:
     """Reject the activation that triggered a unit's start on this node, and give the reason.
 
     Otherwise a socket would trigger the start again endlessly, and a D-Bus caller would wait until its
@@ -252,7 +252,7 @@ Effect = (
     | WriteLease
     | RemoveLease
     | Reply
-    | TurnAway
+    | RefuseActivation
     | ShowStatus
     | Extend
     | Report

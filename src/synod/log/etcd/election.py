@@ -54,7 +54,7 @@ class Election:
         """The revision that created the newest leader key."""
 
         self.is_leading = False
-        self.is_reluctant = False
+        self.avoids_leading = False
         self.confirmed_at = Usec(0)
         """No earlier leader was confirmed after this time."""
         self.taken_at = Usec(0)
@@ -137,7 +137,7 @@ class Election:
         """Return the time after ``wait`` plus a random delay. A reluctant node waits longer."""
         timing = self._state.timing
         wait = Usec(wait + self._state.entropy.below(timing.stream_loss_max))
-        return Usec(self._state.now + wait + (timing.election_min if self.is_reluctant else 0))
+        return Usec(self._state.now + wait + (timing.election_min if self.avoids_leading else 0))
 
     # Gaining and losing leadership
 

@@ -108,13 +108,13 @@ class EtcdLog:
         return self._state.timing
 
     @property
-    def is_reluctant(self) -> bool:
+    def avoids_leading(self) -> bool:
         """Whether this node lets the others campaign first."""
-        return self._election.is_reluctant
+        return self._election.avoids_leading
 
-    @is_reluctant.setter
-    def is_reluctant(self, value: bool) -> None:
-        self._election.is_reluctant = value
+    @avoids_leading.setter
+    def avoids_leading(self, value: bool) -> None:
+        self._election.avoids_leading = value
 
     @property
     def role(self) -> Role:

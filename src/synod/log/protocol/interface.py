@@ -17,7 +17,7 @@ from synod.log.protocol.timing import Timing
 class LogCore(Protocol):
     """A node's view of the log."""
 
-    is_reluctant: bool
+    avoids_leading: bool
     """Whether this node lets other nodes campaign first, so that it leads only if no other node can."""
 
     @property

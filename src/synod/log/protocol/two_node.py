@@ -30,7 +30,7 @@ from synod.log.protocol.membership import Configuration
 PAIR = 2
 
 
-def electorates(open_views: Sequence[Configuration]) -> tuple[tuple[NodeName, ...], ...]:
+def voter_sets(open_views: Sequence[Configuration]) -> tuple[tuple[NodeName, ...], ...]:
     """Return the sets of voters that must each agree by a majority.
 
     ``open_views`` begins with the last configuration that is known to be committed, and ends with the

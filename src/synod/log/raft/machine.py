@@ -129,13 +129,13 @@ class Raft:
         return self._state.role
 
     @property
-    def is_reluctant(self) -> bool:
+    def avoids_leading(self) -> bool:
         """Whether this node lets the others campaign first."""
-        return self._state.is_reluctant
+        return self._state.avoids_leading
 
-    @is_reluctant.setter
-    def is_reluctant(self, value: bool) -> None:
-        self._state.is_reluctant = value
+    @avoids_leading.setter
+    def avoids_leading(self, value: bool) -> None:
+        self._state.avoids_leading = value
 
     @property
     def term(self) -> Term:

@@ -21,7 +21,7 @@ from synod.log.protocol.messages import Message
 from synod.log.protocol.quorum import Outcome, reached, tally
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.protocol.timing import Timing
-from synod.log.protocol.two_node import electorates, partner
+from synod.log.protocol.two_node import partner, voter_sets
 
 _WITHHELD_MAX: Final = 1024
 """The most messages withheld for the disk: a minute of heartbeats. Beyond that, the oldest is dropped."""
@@ -52,7 +52,7 @@ class State:
         """The role, with FOLLOWER for a learner too. Being a learner follows from the configuration."""
 
         self.leader: NodeName | None = None
-        self.is_reluctant = False
+        self.avoids_leading = False
         """Whether this node lets the others campaign first, so that it leads only if no other node can."""
 
         self.contact: Usec | None = None
@@ -119,14 +119,14 @@ class State:
     # Agreement
 
     @property
-    def electorates(self) -> tuple[tuple[NodeName, ...], ...]:
+    def voter_sets(self) -> tuple[tuple[NodeName, ...], ...]:
         """The sets of voters that must each agree: a single set, except while a pair is being changed."""
-        return electorates(self.views.open_after(self.commit))
+        return voter_sets(self.views.open_after(self.commit))
 
     @property
     def electors(self) -> tuple[NodeName, ...]:
         """The nodes whose votes may count, sorted by name."""
-        sets = self.electorates
+        sets = self.voter_sets
         return sets[0] if len(sets) == 1 else tuple(sorted({voter for voters in sets for voter in voters}))
 
     @property
@@ -140,13 +140,13 @@ class State:
         """Return the highest value that a majority of every voter set has reached."""
         if self.absent is not None and self.absent == self.partner:
             values = {**values, self.absent: values[self.name]}
-        return min(reached(voters, values) for voters in self.electorates)
+        return min(reached(voters, values) for voters in self.voter_sets)
 
     def is_elected(self, votes: Mapping[NodeName, bool]) -> bool:
         """Whether these votes are a majority of every voter set."""
         if self.absent is not None and self.absent == self.partner:
             votes = {**votes, self.absent: votes.get(self.name, False)}
-        return all(tally(voters, votes) is Outcome.WON for voters in self.electorates)
+        return all(tally(voters, votes) is Outcome.WON for voters in self.voter_sets)
 
     def may_elect(self, last_term: Term, last_index: Index) -> bool:
         """Whether a candidate with this last term and index is up to date enough for this node's vote.
@@ -230,7 +230,7 @@ class State:
     @property
     def _is_end_of_pair_unsaved(self) -> bool:
         """Whether a restart from the written commit index would need the votes of an outdated pair."""
-        return electorates(self.views.open_after(self._written.commit)) != self.electorates
+        return voter_sets(self.views.open_after(self._written.commit)) != self.voter_sets
 
     def send(self, peer: NodeName, message: Message, *, can_wait: bool = False) -> None:
         """Send a message now, or as soon as the current term and vote are durable."""

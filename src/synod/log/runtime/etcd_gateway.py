@@ -41,7 +41,7 @@ ANSWER_BYTES_MAX: Final = 64 << 20
 CONNECT_USEC: Final = Usec(1 * USEC_PER_SEC)
 """The timeout for connecting, and again for the TLS handshake. It allows for a busy machine."""
 
-COMPANY_USEC: Final = Usec(150 * USEC_PER_MSEC)
+NEXT_MEMBER_USEC: Final = Usec(150 * USEC_PER_MSEC)
 """The delay after which the next member is tried in parallel. The first to connect is used from then on.
 
 It can be short because a kernel accepts a connection immediately, however busy the machine is.
@@ -140,7 +140,7 @@ class Gateway:
                 response: Response | None = None
                 while response is None:
                     is_fresh = not self._idle
-                    connection = self._idle.pop() if self._idle else await self._connect_surely()
+                    connection = self._idle.pop() if self._idle else await self._connect_shielded()
                     endpoint, sent = self._open.get(connection, endpoint), sent + 1
                     response = await self._send(connection, effect.path, question, is_fresh=is_fresh)
         except _NobodyError:
@@ -222,7 +222,7 @@ class Gateway:
 
     # Members
 
-    async def _connect_surely(self) -> HttpConnection:
+    async def _connect_shielded(self) -> HttpConnection:
         """Connect. If the caller is cancelled, keep the connection for the next request."""
         task = self._spawn(self._connect())
         try:
@@ -261,7 +261,7 @@ class Gateway:
                 if untried:
                     endpoint = untried.pop(0)
                     waiting[self._spawn(_dial(endpoint))] = endpoint
-                timeout_usec = COMPANY_USEC / USEC_PER_SEC if untried else None
+                timeout_usec = NEXT_MEMBER_USEC / USEC_PER_SEC if untried else None
                 done, _ = await asyncio.wait(
                     waiting, timeout=timeout_usec, return_when=asyncio.FIRST_COMPLETED
                 )

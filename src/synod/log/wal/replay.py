@@ -26,7 +26,7 @@ from synod.log.wal.frames import (
     decode_header,
 )
 
-CURE: Final = (
+REJOIN_HINT: Final = (
     "this node must not vote: run 'synodctl leave --force' on it and 'synodctl remove' "
     "on another node, then let it join again"
 )
@@ -61,15 +61,16 @@ class Replay:
 
 def unusable(path: Path, error: ValueError) -> LostError:
     """Return the error for an unusable file, with the reason and a hint."""
-    cure = "install the version of Synod that wrote it" if isinstance(error, UnknownFormatError) else CURE
-    return LostError(f"'{path}' cannot be used: {error}; {cure}")
+    is_newer = isinstance(error, UnknownFormatError)
+    hint = "install the version of Synod that wrote it" if is_newer else REJOIN_HINT
+    return LostError(f"'{path}' cannot be used: {error}; {hint}")
 
 
 def require_owner(path: Path, owner: Identity, identity: Identity) -> None:
     """Raise LostError if the file belongs to another node or cluster."""
     if owner != identity:
         raise LostError(f"'{path}' belongs to node '{owner.node}' of cluster '{owner.cluster}', "
-                        f"not to '{identity.node}' of '{identity.cluster}'; {CURE}")
+                        f"not to '{identity.node}' of '{identity.cluster}'; {REJOIN_HINT}")
 
 
 def read_log(path: Path, stream: BinaryIO) -> Replay:
@@ -108,7 +109,7 @@ def _follow(replay: Replay, stream: BinaryIO) -> Iterator[Frame]:
             replay.apply(frame)
         except FormatError as error:
             where = f"'{replay.path}' is damaged at offset {replay.end}"
-            raise LostError(f"{where}: {error}; {CURE}") from error
+            raise LostError(f"{where}: {error}; {REJOIN_HINT}") from error
         replay.end += FRAME_HEADER_BYTES + len(body)
         yield frame
 

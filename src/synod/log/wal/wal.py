@@ -28,7 +28,7 @@ from synod.log.protocol.entries import Durable
 from synod.log.protocol.snapshot import Snapshot
 from synod.log.wal import files, snapshots
 from synod.log.wal.frames import BODY_BYTES_MAX, Identity, encode_frame, encode_header, encode_writes
-from synod.log.wal.replay import CURE, Replay, read_log, require_owner
+from synod.log.wal.replay import REJOIN_HINT, Replay, read_log, require_owner
 from synod.log.wal.times import times_of
 
 FILE: Final = "wal"
@@ -83,7 +83,7 @@ class Wal:
             try:
                 descriptor = os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW)
             except FileNotFoundError:
-                raise LostError(f"'{path}' is missing; {CURE}") from None
+                raise LostError(f"'{path}' is missing; {REJOIN_HINT}") from None
         try:
             with files.reporting(f"reading '{path}'"):
                 _lock(path, descriptor)
@@ -150,7 +150,7 @@ class Wal:
         """
         with self._stopping_at_failure():
             files.put_in_place(snapshots.snapshot_of(self._path))
-            self._begin_anew(snapshot)
+            self._start_over(snapshot)
 
     def close(self) -> None:
         """Unlock and close the log. Later writes fail."""
@@ -168,9 +168,9 @@ class Wal:
             self._stored.snapshot = snapshot
             return
         with self._stopping_at_failure():
-            self._begin_anew(snapshot)
+            self._start_over(snapshot)
 
-    def _begin_anew(self, snapshot: Snapshot) -> None:
+    def _start_over(self, snapshot: Snapshot) -> None:
         """Write a new log that begins after the snapshot, and rename it over the current log."""
         stored = self._stored
         stored.begin_after(snapshot)

@@ -2,7 +2,7 @@
 """Creates the actions of resources, and decides whether each action is required and whether it can run."""
 
 from synod.planner.core.facts import Needs, NoQuorum, Role
-from synod.planner.core.fencing import can_fence, condemn
+from synod.planner.core.fencing import can_fence, mark_to_fence
 from synod.planner.core.working_set import Action, Item
 
 
@@ -33,7 +33,7 @@ def _judge(action: Action, item: Item) -> None:
     if not node.is_online and (not node.is_guest or node.is_reset):
         action.can_run = False
         if item.is_managed and action.task == "stop" and not node.is_unclean:
-            condemn(draft, node, f"cannot-stop:{item.id}")
+            mark_to_fence(draft, node, f"cannot-stop:{item.id}")
     elif node.is_pending:
         action.can_run = False
     elif action.needs is Needs.NOTHING:

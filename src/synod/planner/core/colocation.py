@@ -112,7 +112,7 @@ def single(value: float) -> float:
 # The dependent's effect on the primary
 
 
-def heed(primary: Item, colocation: Colocation) -> None:
+def add_dependent(primary: Item, colocation: Colocation) -> None:
     """Add the node scores of a dependent, and of its own dependents, to the primary's table."""
     if has_influence(colocation):
         factor = single(colocation.score / INFINITY)
@@ -175,14 +175,14 @@ def _bend(
 ) -> Table:
     draft, view = source.draft, _view(source, colocation)
     if factor < 0 or colocation.attribute or draft.has_remote:
-        return _bend_anew(table, source, target, colocation, factor, positive=positive)
+        return _bend_uncached(table, source, target, colocation, factor, positive=positive)
     return draft.tables.make(("bend", factor, positive), (table, view), lambda: _sum(
         draft, table, view, factor, positive=positive
     ))  # fmt: skip
 
 
 def _sum(draft: Draft, table: Table, view: Table, factor: float, *, positive: bool) -> Table:
-    """Add scores node by node: a cacheable ``_bend_anew`` for clusters without remote nodes.
+    """Add scores node by node: a cacheable ``_bend_uncached`` for clusters without remote nodes.
 
     It requires a colocation without a node attribute, and a factor that is not negative.
     """
@@ -202,7 +202,7 @@ def _sum(draft: Draft, table: Table, view: Table, factor: float, *, positive: bo
     return result
 
 
-def _bend_anew(
+def _bend_uncached(
     table: Table, source: Item, target: Item, colocation: Colocation, factor: float, *, positive: bool
 ) -> Table:
     best = _best(source, colocation)
@@ -335,16 +335,16 @@ def _bend_table(dependent: Item, primary: Item, colocation: Colocation) -> None:
     if colocation.score < 0 and not primary.assigned:
         return
     if colocation.attribute or draft.has_remote:
-        work: Table = _attract_anew(dependent, primary, colocation)
+        work: Table = _attract_uncached(dependent, primary, colocation)
     else:
         work = draft.tables.make(("attract", primary.assigned, colocation.score), (table,), lambda: (
-            _attract_anew(dependent, primary, colocation)
+            _attract_uncached(dependent, primary, colocation)
         ))  # fmt: skip
     if colocation.is_mandatory or draft.has_choice(work):
         dependent.table = work
 
 
-def _attract_anew(dependent: Item, primary: Item, colocation: Colocation) -> Table:
+def _attract_uncached(dependent: Item, primary: Item, colocation: Colocation) -> Table:
     score, attribute, table = colocation.score, colocation.attribute, dependent.table
     if not primary.assigned:
         return {node: add(-score, old) for node, old in table.items()}

@@ -28,7 +28,7 @@ def can_fence(draft: Draft, node: Node) -> bool:
     return True
 
 
-def condemn(draft: Draft, node: Node, reason: str) -> None:
+def mark_to_fence(draft: Draft, node: Node, reason: str) -> None:
     """Mark a node for fencing. A guest node is fenced by restarting its container."""
     if node.is_guest:
         launcher = draft.items[node.launcher]

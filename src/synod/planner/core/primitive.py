@@ -4,6 +4,7 @@
 from synod.model.attributes import INFINITY
 from synod.planner.core.capacity import by_room, rule_out_small, take_room
 from synod.planner.core.colocation import (
+    add_dependent,
     add_follower,
     add_followers,
     add_leader,
@@ -12,7 +13,6 @@ from synod.planner.core.colocation import (
     colocate,
     followers,
     go_with,
-    heed,
     leaders,
 )
 from synod.planner.core.facts import Kind, NoQuorum, Role, Strategy
@@ -75,7 +75,7 @@ class Primitive(Item):
             if is_asked or not self.draft.tables.has_one(self.table):
                 for colocation in theirs:
                     if colocation.is_mandatory is is_must:
-                        heed(self, colocation)
+                        add_dependent(self, colocation)
 
     def choose(self, prefer: str) -> str:
         """Return the best node, or "" if no node is allowed.

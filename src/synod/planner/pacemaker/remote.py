@@ -5,7 +5,7 @@ from enum import Enum
 
 from synod.planner.core.actions import act
 from synod.planner.core.facts import Discovery, Kind, Node, Role
-from synod.planner.core.fencing import condemn
+from synod.planner.core.fencing import mark_to_fence
 from synod.planner.core.order_flags import BLOCKS, INSIDE, PULLS, PUSHES, SEQUENCE
 from synod.planner.core.working_set import Action, Draft, Item, Relation
 
@@ -51,7 +51,7 @@ def look(draft: Draft) -> None:
         is_lost = is_lost and _reach(draft, node) is Reach.FAILED
         if not node.is_online:
             if is_lost:
-                condemn(draft, node, "connection-lost")
+                mark_to_fence(draft, node, "connection-lost")
         elif not node.is_unclean and node.is_probed and (node.is_pending or is_lost):
             for top in draft.tops:
                 _probe(top, node)
@@ -119,7 +119,7 @@ def _order_remote(draft: Draft, action: Action, node: Node) -> None:
             _after_start(draft, connection, action, PULLS if reach is Reach.FAILED else 0)
         case "stop" | "migrate_to" | "migrate_from":
             if reach is Reach.FAILED:
-                condemn(draft, node, "connection-lost")
+                mark_to_fence(draft, node, "connection-lost")
             elif reach is Reach.ALIVE or connection.next_role is Role.STOPPED:
                 _before_stop(draft, action, connection, PUSHES)
             else:
@@ -129,7 +129,7 @@ def _order_remote(draft: Draft, action: Action, node: Node) -> None:
                 _after_start(draft, connection, action)
         case _:
             if reach is Reach.FAILED:
-                condemn(draft, node, "connection-lost")
+                mark_to_fence(draft, node, "connection-lost")
             if connection.current and reach is Reach.STOPPED:
                 _before_stop(draft, action, connection, BLOCKS)
             else:
@@ -139,7 +139,7 @@ def _order_remote(draft: Draft, action: Action, node: Node) -> None:
 def _order_guest(draft: Draft, action: Action, node: Node) -> None:
     connection, launcher = draft.items[node.connection], draft.items[node.launcher]
     if launcher.is_failed:
-        condemn(draft, node, "container-failed")
+        mark_to_fence(draft, node, "container-failed")
     match action.task:
         case "start" | "promote":
             _after_start(draft, launcher, action, PULLS)

@@ -8,7 +8,7 @@ from synod.model.attributes import INFINITY
 from synod.planner.core.actions import act
 from synod.planner.core.colocation import colocate
 from synod.planner.core.facts import Cluster, Discovery, Gate, Kind, Loss, Resource, Role, Ticket
-from synod.planner.core.fencing import condemn
+from synod.planner.core.fencing import mark_to_fence
 from synod.planner.core.order_flags import BLOCKS, COUNTS, IF_NEEDED_THERE
 from synod.planner.core.primitive import Primitive
 from synod.planner.core.working_set import Colocation, Draft, Item, Relation
@@ -112,7 +112,7 @@ def _miss(item: Item, ticket: Ticket) -> None:
         elif ticket.loss is Loss.FENCE and is_same:
             leaf.ban()
             for node in leaf.active:
-                condemn(leaf.draft, leaf.draft.nodes[node], "ticket-lost")
+                mark_to_fence(leaf.draft, leaf.draft.nodes[node], "ticket-lost")
         elif ticket.loss is Loss.FREEZE and is_same:
             leaf.is_managed, leaf.is_blocked = False, True
 

@@ -178,9 +178,9 @@ class OrderChecker(Checker):
             is_up = has_share(self._machines, spec, provider)
             is_up = is_up or (provider in spec.requires and self._is_over(provider))
             if not is_up and not self._may_be_unknown(machine, provider):
-                law, meant = "I3" if provider in spec.after else "I8", spec.share_of(provider) or provider
+                code, meant = "I3" if provider in spec.after else "I8", spec.share_of(provider) or provider
                 raise ViolationError(
-                    f"{law} start: {unit} starts on {machine.name} while {meant} is up nowhere"
+                    f"{code} start: {unit} starts on {machine.name} while {meant} is up nowhere"
                 )
         lacking = [name for name in spec.requires_any if not has_share(self._machines, spec, name)]
         is_alone = bool(lacking) and len(lacking) == len(spec.requires_any)

@@ -117,7 +117,7 @@ class Agent:
         self._waiters: dict[int, Waiter] = {}
         self._client = 0
         self._fed_until = 0
-        self.bus = Bus(machine, clock, rng, self._later, self.step, lambda: self.node.charges)
+        self.bus = Bus(machine, clock, rng, self._later, self.step, lambda: self.node.tracked_units)
         self._unread: dict[Waiter, Exited] = {}
         """Waiters whose request cannot be built before PID 1 answers calls again."""
         self._alarm = Alarm(
@@ -330,7 +330,7 @@ class Agent:
                 machine.incarnation = boot
             case effects.Reply() | effects.ShowStatus() | effects.Extend():
                 self._answer(effect)
-            case effects.TurnAway():
+            case effects.RefuseActivation():
                 pass  # the simulator has no socket or path activation
             case _:
                 self._put_file(effect)

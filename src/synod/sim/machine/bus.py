@@ -57,7 +57,7 @@ class Bus:
     """One agent's connection to PID 1.
 
     ``later`` schedules an action, which is deferred while the agent is frozen and dropped if it has ended.
-    ``feed`` accepts an event at any time. ``charges`` returns the units for which this node is responsible.
+    ``feed`` accepts an event at any time. ``tracked_units`` returns the units that the engine tracks.
     """
 
     def __init__(
@@ -67,15 +67,15 @@ class Bus:
         rng: Rng,
         later: Callable[[int, Callable[[], None]], None],
         feed: Callable[[events.Event], None],
-        charges: Callable[[], tuple[UnitName, ...]],
+        tracked_units: Callable[[], tuple[UnitName, ...]],
     ) -> None:
         self._host = host
         self._clock = clock
         self._rng = rng
         self._later = later
         self._feed = feed
-        self._list_charges = charges
-        self._charges: tuple[UnitName, ...] = ()
+        self._list_tracked = tracked_units
+        self._tracked_units: tuple[UnitName, ...] = ()
         self._heard_until = 0
         self._called_until = 0
         self._calls: dict[int, tuple[effects.RunJob, int]] = {}
@@ -118,15 +118,15 @@ class Bus:
             self._watch(self._watched)
             return
         self._watched = self._wanted()
-        names = dict.fromkeys((*self._host.services.loaded(), *self._charges, *self._told))
+        names = dict.fromkeys((*self._host.services.loaded(), *self._tracked_units, *self._told))
         units = [self._look(unit) for unit in names if unit in self._watched]
         specs = tuple(self._host.specs.values())
         self.hear(events.SpecsLoaded(specs=specs, units=tuple(filter(None, units))))
 
     def keep_watch(self) -> None:
         """Periodically start watching the units for which this node is responsible, annotated or not."""
-        self._charges = self._list_charges()
-        if any(unit not in self._watched for unit in self._charges):
+        self._tracked_units = self._list_tracked()
+        if any(unit not in self._watched for unit in self._tracked_units):
             self.load_specs()
         self._later(REFRESH_USEC, self.keep_watch)
 
@@ -184,7 +184,7 @@ class Bus:
             wanted |= dict.fromkeys((unit, hold_of(unit), pending_of(unit), mirror_of(unit), bound_of(unit)))
             for provider in spec.mirrored:
                 wanted |= dict.fromkeys((mirror_of(provider), bound_of(provider)))
-        for unit in self._charges:
+        for unit in self._tracked_units:
             wanted |= dict.fromkeys((unit, hold_of(unit)))
         return wanted
 

@@ -13,7 +13,7 @@ from synod.importers.cib.status.failures import Failures, without_number
 from synod.importers.cib.status.history import Histories, in_turn, resources
 from synod.importers.cib.status.on_fail import Handling
 from synod.importers.cib.status.results import Results, State
-from synod.importers.cib.status.status import add_running, ban, condemn, look_at_remote
+from synod.importers.cib.status.status import add_running, ban, look_at_remote, mark_to_fence
 from synod.planner.core.facts import Kind, Needs, Node, Resource, Role
 from synod.planner.core.scores import read_integer
 
@@ -232,12 +232,12 @@ class Replay:
         """Schedule fencing for an offline node that has an active resource."""
         if node.launcher:
             one.facts.is_failed = one.facts.must_stop = True
-            condemn(self.inventory, node)
+            mark_to_fence(self.inventory, node)
         elif self.inventory.options.tunables.fences:
             connection = self.inventory.all.get(node.connection)
             if connection is not None and not connection.facts.is_failed:
                 node.is_seen = False  # fencing is cancelled if another node can reconnect
-            condemn(self.inventory, node)
+            mark_to_fence(self.inventory, node)
 
     def _handle(self, one: Configured, node: Node, on_fail: Handling, *, is_active: bool) -> None:
         facts = one.facts
@@ -246,7 +246,7 @@ class Replay:
                 facts.is_failed = True
                 facts.demotes.append(node.name)
             case Handling.FENCE:
-                condemn(self.inventory, node)
+                mark_to_fence(self.inventory, node)
             case Handling.STANDBY:
                 node.is_standby = True
             case Handling.BLOCK:
@@ -278,7 +278,7 @@ class Replay:
         facts.is_failed = facts.must_stop = True
         remote = self.members.nodes.get(facts.id)
         if self.inventory.options.tunables.fences and remote is not None and not remote.was_fenced:
-            condemn(self.inventory, remote)
+            mark_to_fence(self.inventory, remote)
         if is_active:
             facts.stops[node.name] = True
         if facts.reconnects:

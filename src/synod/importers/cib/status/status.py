@@ -15,7 +15,7 @@ def ban(inventory: Inventory, facts: Resource, node: str = "") -> None:
     facts.table = {**facts.table, **dict.fromkeys(nodes, -INFINITY)}
 
 
-def condemn(inventory: Inventory, node: Node) -> None:
+def mark_to_fence(inventory: Inventory, node: Node) -> None:
     """Mark a node for fencing. A guest node is fenced by restarting its container."""
     if node.launcher:
         launcher = inventory.all[node.launcher].facts
