@@ -17,7 +17,8 @@ DB = UnitName("db.service")
 class Generated:
     """Drop-ins of no unit; while they are looked at, the log says what this node answers for."""
 
-    def __init__(self) -> None:
+    def __init__(self, restored: tuple[str, ...] = (), ungated: tuple[str, ...] = ()) -> None:
+        self.restored, self.ungated = restored, ungated
         self.readings = 0
         self.home: unit_monitor.UnitMonitor | None = None
 
@@ -25,7 +26,7 @@ class Generated:
         self.readings += 1
         assert self.home is not None
         self.home.track((DB,))
-        return SimpleNamespace(restored=(), ungated=(), needs_reload=False)
+        return SimpleNamespace(restored=self.restored, ungated=self.ungated, needs_reload=False)
 
     def problems(self) -> tuple[str, ...]:
         return ()
@@ -75,3 +76,18 @@ async def test_of_all_new_jobs_the_node_hears_those_of_gates() -> None:
     for unit in (DB, "synod-gate@db.service.service", "synod-hold@db.service.service"):
         home.on_job_new(UnitName(unit))
     assert events == [GateQueued(unit=DB)]
+
+
+async def test_only_drop_ins_that_had_a_copy_are_reported_as_restored() -> None:
+    texts = list[str]()
+    journal = SimpleNamespace(send=lambda text, **_: texts.append(text))
+    generated = Generated(restored=("web.service",), ungated=("new.service",))
+    home = unit_monitor.UnitMonitor(
+        Bus(), generated, None, journal, lambda _: None, {}, None  # type: ignore[arg-type]
+    )
+    generated.home = home
+    home.jobs.read = read  # type: ignore[method-assign]
+    await home._read_all()
+    restored, ungated = texts
+    assert "left web.service without a gate; the last good drop-ins were restored" in restored
+    assert "left new.service without a gate; there are no saved drop-ins" in ungated

@@ -132,3 +132,19 @@ def test_a_leave_that_times_out_is_undone_except_in_a_shutdown(
     node.step(2 * LEAVE_USEC)
     assert not node.view.is_leaving
     assert (NodeState.ONLINE in node.proposed) is not is_shutting_down
+
+
+@pytest.mark.parametrize(("state", "is_forced", "cause"), [
+    (NodeState.LEAVING, False, "no other node is online"),
+    (NodeState.ONLINE, False, "the request was not committed"),
+    (NodeState.LEAVING, True, "its units did not stop in time"),
+])  # fmt: skip
+def test_a_leave_that_times_out_names_the_cause(state: NodeState, cause: str, *, is_forced: bool) -> None:
+    node = LeavingNode(other=NodeState.LOST)
+    node.view.state.nodes[A].state = state
+    if is_forced:
+        node.force()
+    node.view.set_time(Usec(2 * LEAVE_USEC))
+    node.departure.tick()
+    replies = [effect for effect in node.view.outbox.take() if isinstance(effect, Reply)]
+    assert cause in replies[-1].text

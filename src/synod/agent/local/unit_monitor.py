@@ -231,10 +231,13 @@ class UnitMonitor:
         self._is_about_to_watch = True
         check = await asyncio.to_thread(self._generated.check)
         self._complain((text, None) for text in self._generated.problems())
-        if check.restored or check.ungated:
-            names = ", ".join((*check.restored, *check.ungated))
-            text = f"The generator left {names} without a gate; the last good drop-ins were restored."
-            self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
+        for units, result in (
+            (check.restored, "the last good drop-ins were restored"),
+            (check.ungated, "there are no saved drop-ins to restore; run: systemctl daemon-reload"),
+        ):
+            if units:
+                text = f"The generator left {', '.join(units)} without a gate; {result}."
+                self._journal.send(text, priority=Priority.ERR, message_id=MessageId.FALLBACK_REPAIRED)
         specs = await self._specs()
         exclusive = [spec.unit for spec in specs if spec.is_exclusive]
         # For 1,000 new units the writes take seconds. In the loop, they would let the lease expire.

@@ -351,7 +351,9 @@ class Departure:
     def _explain_delay(self) -> str:
         if self._state in (DepartureState.LEAVE_COMMITTED, DepartureState.FORCED_AFTER_COMMIT):
             return "this node has left, but is still a voter; keep it running until another node replaces it"
-        if self._holds_grants():
+        if not self._is_forced and not self._view.is_departure_committed:
+            return "this node has not left the cluster: the request was not committed; see: synodctl status"
+        if self._is_forced or self._holds_grants():
             return "this node has not left the cluster: its units did not stop in time"
         return "this node has not left the cluster: no other node is online to replace it as a voter"
 
