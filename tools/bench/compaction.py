@@ -1,12 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Measures what a log costs as it grows to 1,000,000 entries (``make bench-compaction``).
+"""Measures the cost of a log as it grows to 1,000,000 entries (``make bench-compaction``).
 
-One member alone, with the core, the files and the rule for snapshots of a real one, holds the state of 20
-nodes with 1,000 units and commits reports of 256 bytes about them; 256 at a time share one sync, as under
-load. After 10,000, 100,000 and 1,000,000 entries the table tells what an entry takes of a processor, also as
-a multiple of what it takes in a log that has just begun: the machine may be busy, so both take turns. Then
-memory, the largest size of the files since the point before, and a start 1,000 entries after a snapshot.
-None of it may grow with the age of the log; some MiB of memory are what the young logs left behind.
+A single member uses the real Raft core, files and snapshot policy. It holds the state of 20 nodes with 1,000
+units, and commits reports of 256 bytes about them. Groups of 256 entries share one sync, as under load.
+
+After 10,000, 100,000 and 1,000,000 entries, the table shows:
+
+- the processor time of an entry, also as a multiple of the time in a new log. The two logs are measured
+  alternately, because the machine may be busy.
+- the resident memory. A few MiB of it are left over from the new logs.
+- the largest size of the files since the previous row.
+- the time of a start 1,000 entries after a snapshot.
+
+None of these figures may grow with the age of the log.
 """
 
 import argparse

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Measures synod-generator on trees of 0, 100, 1000 and 5000 unit files (``make bench-generator``).
 
-The generator blocks the boot and every daemon-reload. Its time is told as a multiple of what starting the
-interpreter costs on the same machine at the same moment, since absolute times on a shared one say little:
-the runs of all trees and of the bare interpreter take turns. One unit file in
-fifty is annotated and one in ten has a drop-in; the output goes to a tmpfs, as that of a real generator
-does.
+The generator blocks the boot and every daemon-reload. Absolute times on a shared machine mean little, so its
+time is also given as a multiple of the interpreter's startup time. The runs on all trees alternate with runs
+of the bare interpreter. One unit file in fifty is annotated, and one in ten has a drop-in. The output goes
+to a tmpfs, as it does at boot.
 """
 
 import argparse

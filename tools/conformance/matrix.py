@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The matrix: which dependency, what happens, to units of which type; and the unit files of every cell.
+"""The conformance matrix of dependencies, events and unit types, and the unit files of every cell.
 
-In every cell there is a *db*, to which things happen, and a *web*; some have an *app* as well. Across nodes
-each has a node of its own.
+Every cell has a unit *db*, which the event affects, and a unit *web*; some cells also have a unit *app*. In
+the cluster, each of these units runs on a different node.
 """
 
 from collections.abc import Iterator

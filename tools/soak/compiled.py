@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Compiles a copy of the package with mypyc: fuzz runs take the same steps there, three times as fast.
+"""Compiles a copy of the package with mypyc. Fuzz runs take the same steps in it, three times as fast.
 
-What is installed and tested stays Python. mypyc knows no ``slots=True``, leaves the constructors of
-dataclasses to the interpreter, and forgets what their hints say in brackets; so the copy has that in words.
-What it would leave to the interpreter in every step is said otherwise there, too: see _Shortcuts.
+The installed and tested package is not compiled. mypyc does not support ``slots=True``, leaves the
+constructors of dataclasses to the interpreter, and drops the type arguments of their annotations. So the
+copy is rewritten without slots, with explicit constructors, and with annotations as strings. _Shortcuts also
+rewrites constructs that mypyc would leave to the interpreter in every step.
 """
 
 import ast

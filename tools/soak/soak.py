@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Runs the fuzz runs of many seeds, of whole clusters and of the log alone, on every processor.
+"""Runs the fuzz runs of many seeds, for whole clusters and for the log alone, on every processor.
 
-``make soak`` exits with 0 if all invariants held, and with 1 at the first seed that broke one. It then
-prints the invariant and the command that replays the few faults that cause it. ``make -k soak`` runs all
-seeds and lists every failure. A seed whose history cannot be decided is listed and does not end the run; the
-exit status is then 3.
+``make soak`` exits with 0 if all invariants held, and with 1 at the first seed that violated an invariant.
+It then prints the invariant, and the command that replays the few faults that cause the violation. ``make -k
+soak`` runs all seeds and lists every failure. A seed whose history cannot be decided is listed and does not
+end the run; the exit status is then 3.
 
 For many seeds it uses a compiled copy of the package (compiled.py). This process stays interpreted. It first
 checks that some seeds have the same traces in both, and it repeats each seed that fails in the copy.

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-failover``: Synod and Pacemaker lose nodes and services in turn, on the same kind of nodes.
+"""``make bench-failover``: kills nodes and services under Synod and Pacemaker, on identical nodes.
 
 Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0
-if everything was measured and Synod never ran a unit twice, 1 otherwise, and that of synodctl(1) if the run
-could not begin. Without Debian's packages of Pacemaker the tool says so and measures Synod alone. The labs
-are removed also on SIGTERM and Ctrl-C; after a SIGKILL the next run removes them.
+if everything was measured and Synod never ran a unit twice, and 1 otherwise. If the run could not begin, the
+exit status is as in synodctl(1). Without Debian's packages of Pacemaker, the tool prints a notice and
+measures only Synod. The labs are also removed on SIGTERM and Ctrl-C; after a SIGKILL, the next run removes
+them.
 """
 
 import argparse

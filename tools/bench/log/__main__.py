@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``make bench-log``: the embedded log and etcd commit the same entries in turn, and lose their leader.
 
-The embedded log is timed twice: "synod" is the path that the agent ships, and gives the ratios of the last
-line; "driver" is the log's asyncio driver. Without Debian's etcd the tool says so and times only these two.
+The embedded log is timed twice. "synod" is the code path of the agent, and gives the ratios of the last
+line; "driver" is the log's asyncio driver. Without Debian's etcd, the tool prints a notice and times only
+these two.
+
 Prints a table and, as the last line, one JSON object; the chart goes to build/bench/. The exit status is 0,
-or that of synodctl(1) after a failure. The hosts are removed also on SIGTERM and Ctrl-C; after a SIGKILL the
+or as in synodctl(1) after a failure. The hosts are also removed on SIGTERM and Ctrl-C; after a SIGKILL, the
 next run removes them.
 """
 

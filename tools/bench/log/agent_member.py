@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One member of the embedded log on the path that the agent ships; with proposers.
+"""A member of the embedded log that uses the agent's code path, and its proposers, as a program.
 
-``python3 -m bench.log.agent_member DISK NODE=ADDRESS...``; the first node founds the cluster. The whole
-engine runs, with the agent's executor, log writer, streams and event loop. A write is the request of
+Usage: ``python3 -m bench.log.agent_member DISK NODE=ADDRESS...``; the first node founds the cluster. The
+whole engine runs, with the agent's executor, log writer, streams and event loop. A write is the request of
 ``synodctl token``: the engine proposes it, and replies when it is applied. The node has no units, and no
 gossip, which the log does not use. Effects on PID 1, files and fence devices are dropped, because this
 program runs on the host.

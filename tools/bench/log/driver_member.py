@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One member of the embedded log behind its asyncio driver, which the agent does not use; with proposers.
+"""A member of the embedded log that uses the asyncio driver, and its proposers, as a program.
 
-``python3 -m bench.log.driver_member DISK NODE=ADDRESS...``: the disk holds this node's identity and, below
-log/, its entries. All nodes found the log together.
+The agent does not use this driver. Usage: ``python3 -m bench.log.driver_member DISK NODE=ADDRESS...``. The
+directory DISK holds this node's identity and, below log/, its entries. All nodes found the log together.
 """
 
 import asyncio

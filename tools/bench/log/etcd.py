@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""etcd, Debian's package with its defaults; TLS with client certificates between all."""
+"""etcd from Debian's package, with its defaults. All connections use TLS with client certificates."""
 
 import subprocess
 from collections.abc import Sequence

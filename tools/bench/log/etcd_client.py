@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The least client that can put a key into etcd: unary gRPC calls over one HTTP/2 connection.
+"""A minimal client that puts keys into etcd, with unary gRPC calls over one HTTP/2 connection.
 
-Made to be fast, so that etcd is measured and not its client; ARCHITECTURE.md has the comparison. Headers are
-sent once and then named by their index in the table of RFC 7541. A call has succeeded when its answer brings
-a message: a failed one has headers only. RFC 9113 has the frames, PROTOCOL-HTTP2.md of gRPC what is in them.
+It is built for speed, so that the benchmark measures etcd and not its client; docs/decisions/testing.md
+compares it with other clients. Headers are sent once, and then referenced by their index in the table of RFC
+7541. A call has succeeded if its response contains a message; the response to a failed call has only
+headers. RFC 9113 describes the frames, and gRPC's PROTOCOL-HTTP2.md their contents.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Proposers that write to the etcd of their machine, as a program: ``python3 -m bench.log.etcd_proposer``.
+"""Proposers that write to the etcd server on their host: ``python3 -m bench.log.etcd_proposer``.
 
-Its arguments are the disk with this node's identity, and the address.
+The arguments are the directory with this node's identity, and the server's address.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make bench-ordering``: times the same starts on one node with plain systemd, and over three with Synod.
+"""``make bench-ordering``: times the same starts on one node with plain systemd, and on three with Synod.
 
-A guard against regressions: the exit status is 1 if a ratio exceeds its limit in figures.py, and that of
-synodctl(1) if the run fails. Prints a table and, as the last line, one JSON object; the chart goes to
-build/bench/. The lab is removed also on SIGTERM and Ctrl-C; after a SIGKILL the next run removes it.
+The tool guards against regressions: the exit status is 1 if a ratio exceeds its limit in figures.py, and as
+in synodctl(1) if the run fails. Prints a table and, as the last line, one JSON object; the chart goes to
+build/bench/. The lab is also removed on SIGTERM and Ctrl-C; after a SIGKILL, the next run removes it.
 """
 
 import argparse

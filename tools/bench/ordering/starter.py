@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Runs inside a node: ``python3 starter.py UNIT`` starts a unit and prints how many seconds that took.
 
-The time is that of systemctl(1), from its start to its end: nothing that comes before or after it counts.
-Exits as systemctl did; what is still not active after a start that succeeded is a failure as well.
+Only the run time of systemctl(1) is measured. The exit status is that of systemctl, and is also nonzero if
+the unit is not active after a successful start.
 """
 
 import os

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The few elements of SVG 1.1 that a timeline needs, as text; everything is escaped, numbers are short."""
+"""Formats the SVG 1.1 elements that a timeline needs. All text is escaped, and numbers are kept short."""
 
 from html import escape
 from typing import Final

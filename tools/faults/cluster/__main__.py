@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make faults``: real nodes lose power, links, agents and processor time, again and again.
+"""``make faults``: real nodes repeatedly lose power, links, agents and processor time.
 
 After each run the units' timestamps are checked: no unit ran twice at once, no unit moved that had to stay,
 and both units were active again within the bound of ``synodctl bounds``. The runs go to

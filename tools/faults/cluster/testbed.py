@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The cluster of ``make faults``: that of bench-failover, with units that write timestamps.
+"""The cluster of ``make faults``: the cluster of bench-failover, with units that write timestamps.
 
-When a unit ran is read from its own timestamps on the nodes' disks, also while a node is off or cut off. The
-checks therefore trust neither Synod nor systemd.
+The timestamps on the nodes' disks show when each unit ran, and can be read while a node is off or cut off.
+The checks therefore trust neither Synod nor systemd.
 """
 
 import json

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A small ext4 file system for each member, which can be full and can lose its power.
+"""A small ext4 file system for each member, on which a full disk and a power loss can be simulated.
 
-A power cut is the file system's own shutdown, the one that xfstests use: from that moment nothing reaches
-the disk any more, not even the journal, and what was written and not synced is gone at the next mount.
+A power loss is simulated by shutting the file system down, as xfstests do. After that no write reaches the
+disk, not even the journal's, and data that was not synced is gone at the next mount.
 """
 
 import errno

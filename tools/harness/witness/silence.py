@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How long a client went without an answer. Pure; all times are microseconds of one clock."""
+"""Measures how long a client received no reply. Pure; all times are microseconds of the same clock."""
 
 import itertools
 from collections.abc import Sequence
