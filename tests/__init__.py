@@ -1,2 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The tests, as a package: they import shared modules by their full names. HACKING.md has the layout."""
+"""The test suite. HACKING.md describes its layout.
+
+It is a package so that tests can import shared modules by their full names.
+"""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""No test is timed, and none depends on what an earlier one has left to the garbage collector."""
+"""Disables the deadlines of Hypothesis, and collects the garbage of each asyncio test when it ends."""
 
 import contextlib
 import gc

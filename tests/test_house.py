@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The house rules, as tests: linters, types, contracts, sizes, vocabulary."""
+"""The project's coding rules, as tests: linters, types, import contracts, size limits, vocabulary."""
 
 import ast
 import os

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The manual pages build, lint, and say what the code says."""
+"""The manual pages build, pass the linter, and agree with the code."""
 
 import re
 import shutil

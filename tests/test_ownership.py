@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A house rule of the engine: only a field's owner changes it. Other components call the owner's methods."""
+"""A coding rule of the engine: only a field's owner changes it. Other components call its methods."""
 
 import ast
 from collections import defaultdict

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The selection of tiers, on a small project of its own; the probe; the script that runs the tiers."""
+"""Tests the selection of tiers on a small sample project, tools/can-boot, and tools/run-tiers."""
 
 import os
 import re

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The agent's nice value ranks its session, if that is its own; ``make faults LOAD=8`` shows why."""
+"""The agent applies its nice value to its autogroup, but only if it is the session leader.
+
+``make faults LOAD=8`` shows why the agent needs that priority.
+"""
 
 import os
 import subprocess

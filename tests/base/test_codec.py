@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The codec round trips every supported type, refuses every other byte string, and spans one version."""
+"""The codec round-trips every supported type, rejects all other bytes, and tolerates added fields."""
 
 import dataclasses
 from dataclasses import dataclass

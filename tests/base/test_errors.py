@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Every error maps to one exit status, and only an unknown outcome is not definite."""
+"""Every error maps to an exit status, and every error is definite unless its outcome is unknown."""
 
 import inspect
 

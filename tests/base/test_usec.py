@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Time spans are read and written as systemd.time(7) says."""
+"""Time spans are parsed and formatted as systemd.time(7) specifies."""
 
 import pytest
 from hypothesis import given

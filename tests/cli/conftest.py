@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl, run in this process against an agent that follows a script."""
+"""Fixtures that run synodctl in this process, against a scripted agent."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""An agent that says what a test tells it to, on a real socket."""
+"""A fake agent that listens on a real socket and sends the replies that a test has given it."""
 
 import contextlib
 import json

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The completion script as bash runs it, with the words that bash would hand to it."""
+"""The bash completion script, run by bash with the arguments that an interactive shell would pass."""
 
 import os
 import shutil

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What commands print, held in tests/golden/cli/; SYNOD_REWRITE=1 rewrites it, and the diff is the review.
+"""Compares the output of synodctl with the golden files in tests/golden/cli/.
 
-A file names what the agent answers to each method, and which log of tests/golden/wal/ is on the disk, then
-commands, each with what it prints. ``! `` marks standard error, ``= `` an exit status other than 0, ``| ``
-an empty line of output.
+A file first gives the agent's reply to each method, and the log from tests/golden/wal/ that is on the disk.
+The commands follow, each with its output. ``! `` marks standard error, ``= `` an exit status other than 0,
+and ``| `` an empty line of output.
+
+SYNOD_REWRITE=1 rewrites the files; review the diff afterwards.
 """
 
 import json

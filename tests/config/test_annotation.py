@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.annotation: what [X-Synod] sections amount to, and what is said about wrong ones."""
+"""synod.config.annotation: the specs parsed from [X-Synod] sections, and the findings for invalid ones."""
 
 import pytest
 from hypothesis import given

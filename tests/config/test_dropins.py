@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.dropins: which files make up a unit, and that systemd itself takes the same."""
+"""synod.config.dropins: the files that make up a unit, and that systemd selects the same files."""
 
 import os
 import re

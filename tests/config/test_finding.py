@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.finding: one line for the user, and a table for the manual."""
+"""synod.config.finding: the one-line format of a finding, and the table of codes for the manual."""
 
 import ast
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.ini: systemd.syntax(7), and that systemd itself reads the same."""
+"""synod.config.ini: the parser follows systemd.syntax(7), and agrees with systemd's own parser."""
 
 import os
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.load: units below a root, and the files that systemd reports."""
+"""synod.config.load: loading units from below a root directory, or from the files that systemd reports."""
 
 from pathlib import Path
 

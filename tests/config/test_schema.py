@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.schema: one row per setting, and nothing beside the rows."""
+"""synod.config.schema: every setting has exactly one row, and the names and defaults are consistent."""
 
 from dataclasses import fields
 

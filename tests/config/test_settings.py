@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.settings: which files count, and what is said about wrong ones."""
+"""synod.config.settings: which configuration files apply, and the errors for invalid settings."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.specifiers: the table of systemd.unit(5), as far as names of units need it."""
+"""synod.config.specifiers: those specifiers of systemd.unit(5) that are needed in unit names."""
 
 import contextlib
 import shutil

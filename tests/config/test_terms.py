@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.terms: scores, counts, conditions and preferences as text."""
+"""synod.config.terms: parsing of scores, counts, conditions and preferences."""
 
 import contextlib
 

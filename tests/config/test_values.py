@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.values: single values and the sentences about wrong ones."""
+"""synod.config.values: parsing of single values, and the error messages for invalid values."""
 
 import contextlib
 

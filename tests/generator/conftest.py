@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The generator as a module: it has no .py suffix and is in no package."""
+"""Loads the generator as a module. It cannot be imported, because it has no .py suffix and no package."""
 
 import sys
 from importlib.machinery import SourceFileLoader

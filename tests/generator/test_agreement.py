@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The generator cannot import the package: here both read the same texts and trees and must agree."""
+"""The generator and synod.config parse the same texts and trees in the same way.
+
+The generator has a parser of its own, because it cannot import the package.
+"""
 
 import shutil
 from pathlib import Path

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod-generator on whole trees: NN-name/{etc,run,usr}/ in, NN-name/expected/ out, with the reason in
-NN-name/WHY.
+"""Runs synod-generator on whole directory trees, and compares its output with the expected files.
 
-To accept a change, run the generator itself with SYNOD_ROOT=NN-name on an emptied expected/ and read the
-diff.
+The input of a case is in NN-name/{etc,run,usr}/, and the expected output is in NN-name/expected/.
+NN-name/WHY explains the case.
+
+To accept a change, empty expected/, run the generator on it with SYNOD_ROOT=NN-name, and review the diff.
 """
 
 import ast

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""units/: what keeps the races of the design away, and that systemd takes them without a word."""
+"""The unit files in units/ have the settings that prevent known races, and systemd verifies them."""
 
 import os
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Worlds in which much goes wrong, as the seed says, and which then calm down."""
+"""Fuzz runs of gossip: a seed selects the faults, and a period without faults follows."""
 
 from synod.gossip.events import Leave, SetAttribute
 from synod.gossip.members import Status

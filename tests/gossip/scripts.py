@@ -1,25 +1,27 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A world in which packets take no time; golden scripts say what happens to whom.
+"""Interprets the golden scripts of gossip, in a simulated network with negligible delay.
 
-A script is a sequence of blocks, separated by blank lines: ``# why``, commands, ``----``, what then
-happened.
+A script is a sequence of blocks that are separated by blank lines. A block has a ``# comment``, commands, a
+line ``----``, and the expected output.
 
-    cluster A B C           nodes of a cluster, up, each other's members, their first words said
-    run 5s                  let time pass; packets are not printed
-    watch 1s                the same, and print packets, without rumours about nodes that do as well as known
-    asks A 5s               let time pass, and print how many questions A asked
-    streams                 from now on all hear each other's streams, unless they are cut
-    cut A B / heal          lose everything between A and B; stop doing so
-    mute A B                lose datagrams from A to B, and nothing else
-    kill A / start A [N]    power cut; a new life, with incarnation N
+    cluster A B C           start these nodes as members of one cluster, and let them converge
+    run 5s                  advance the time, without printing packets
+    watch 1s                advance the time, and print packets
+    asks A 5s               advance the time, and print how many pings A sent
+    streams                 from now on, all nodes receive heartbeats on their streams, except on cut links
+    cut A B / heal          drop all traffic between A and B; repair all links
+    mute A B                drop only the datagrams from A to B
+    kill A / start A [N]    cut A's power; boot A again, with incarnation N
     stop A / resume A       SIGSTOP, SIGCONT
-    hear A B RUMOUR         A hears from B: alive C 3, suspect C 3 by D, faulty C 3 by D
-    heard A B               A hears B's stream now
-    lost A B                A's stream to B fell silent
-    unplug A / plug A       A's own link goes down, comes up: A is told, and nothing passes
-    set A NAME [VALUE]      add A B / remove A B / leave A
-    expendable A B          from now on they may be called faulty though they run
-    state [A B]             print what everyone, or A and B, think
+    hear A B RUMOUR         A receives an update from B: alive C 3, suspect C 3 by D, faulty C 3 by D
+    heard A B               A receives a heartbeat on its stream to B
+    lost A B                the heartbeats on A's stream to B time out
+    unplug A / plug A       A's own link goes down or comes up, and A is notified
+    set A NAME [VALUE]      A sets an attribute, or removes it
+    add A B / remove A B    A adds or removes the member B
+    leave A                 A leaves the cluster
+    expendable A B          from now on, the checker allows these nodes to be declared faulty while they run
+    state [A B]             print the member lists of all nodes, or of A and B
 """
 
 from synod.base.ids import NodeName

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Packets survive the way; the room that the core reckons with is enough; noise is noise."""
+"""The gossip codec: packets round-trip, the core's size estimates suffice, and random bytes are safe."""
 
 from contextlib import suppress
 

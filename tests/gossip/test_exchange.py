@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Comparing notes: bounded in one go, complete in the end."""
+"""The exchange of member lists: each reply has a bounded size, and repeated exchanges are complete."""
 
 from synod.base.ids import NodeName
 from synod.base.usec import Usec

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Worlds of 3 to 200 nodes, well and unwell; a failure names its seed, which reproduces it."""
+"""Fuzz runs of 3 to 200 nodes, with and without faults. A failure names the seed that reproduces it."""
 
 import subprocess
 import sys

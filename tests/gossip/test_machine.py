@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Scripts whose names are sentences about gossip; SYNOD_REWRITE=1 writes what happened into them.
+"""Runs the golden scripts of gossip. Each script is named after the property that it shows.
 
-Commit a rewritten script only if you understand every line that changed.
+SYNOD_REWRITE=1 writes the actual output into the scripts. Commit a rewritten script only if you understand
+every line that changed.
 """
 
 import os

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Known ways to get SWIM wrong; the checker must notice each.
+"""Mutations with known mistakes in implementing SWIM. The checker must catch each of them.
 
-A mutation replaces one decision of the core, then the golden scripts are played and every kind of trouble is
-made. If they no longer find it, they have become too mild.
+A mutation replaces one decision of the core. The test then runs the golden scripts and every kind of fault.
+If they miss the mutation, they have become too weak.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes that gossip over a network which loses, delays and cuts, in one thread and without a clock.
+"""Simulates gossiping nodes on a network with loss, delay and partitions, in virtual time.
 
-Everything passes through the codec, but in large worlds. The checker notes who was wrongly accused, and
-checks after every step what must hold always; it knows nothing of what the world does to the nodes except
-who is well.
+All packets pass through the codec, except in large clusters. The checker records false accusations, and
+checks the invariants after every step. It knows which nodes are healthy, but nothing else about the injected
+faults.
 """
 
 import heapq

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.attributes: when conditions hold, and what names, values and scores may be."""
+"""synod.model.attributes: the evaluation of conditions, and the valid names, values and scores."""
 
 import pytest
 from hypothesis import given

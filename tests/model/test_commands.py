@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.commands: the bytes on disk never change, and nothing but a command is read back."""
+"""synod.model.commands: the encoding on disk never changes, and only whole commands are decoded."""
 
 from dataclasses import fields
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.placement: amounts, spreads, and what attributes of nodes amount to."""
+"""synod.model.placement: amounts, spreads, and the capacity that follows from a node's attributes."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What can be said of a whole cluster."""
+"""Setting, resetting and validating the properties of a cluster."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.recovery: which failures are counted, and when a unit is given up."""
+"""synod.model.recovery: which failures are counted, and when the recovery of a unit is abandoned."""
 
 from dataclasses import replace
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A state and its image are one to every later command."""
+"""A state that is restored from a snapshot behaves like the original for every later command."""
 
 from dataclasses import fields, replace
 

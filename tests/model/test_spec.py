@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.spec: what an annotation may say, and that its digest is the same everywhere."""
+"""synod.model.spec: the valid values of a spec, and that its digest is the same on every node."""
 
 import subprocess
 import sys

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Annotations that are reported together."""
+"""Which annotations a node reports in the same batch, because their units depend on each other."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.spec_index: the edges read backwards, always those of the specs that are adopted now."""
+"""synod.model.spec_index: the reverse dependencies always match the specs that are currently adopted."""
 
 from hypothesis import given
 from hypothesis import strategies as st

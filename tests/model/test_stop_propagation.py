@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Every node applies every stop: no annotation may make that take long, or fail."""
+"""Stop propagation stays fast on a very deep dependency graph, and does not overflow the stack.
+
+Every node applies every stop, so no annotation may make that slow or make it fail.
+"""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Row.stopping: the log holds what requires a stopped unit if no barrier has seen to it, and only then."""
+"""Row.stopping: the log stops the dependents of a stopped unit exactly if no barrier has stopped them."""
 
 import pytest
 

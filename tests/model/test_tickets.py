@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the log makes of a word about a ticket."""
+"""How ticket commands change the replicated state, and which tickets a unit lacks."""
 
 from dataclasses import replace
 

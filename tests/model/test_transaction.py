@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.model.transaction: what an end leads to; tests/scenarios/dependencies has the rest."""
+"""synod.model.transaction: which units OnSuccess= and OnFailure= start when a unit ends.
+
+tests/scenarios/dependencies tests the rest of the module.
+"""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes with real TLS on loopback, and a wire between them that can be cut in unkind ways."""
+"""Nodes with real TLS on loopback, and a proxy between them that can break their connections."""
 
 import asyncio
 import contextlib

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A flood of strangers takes neither all room nor that of members."""
+"""A flood of connections from unknown addresses cannot take all slots, or the slots of members."""
 
 from synod.net.server import Admission
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Files are replaced whole, private from the first byte, and errors are one line."""
+"""Files are replaced atomically and are private from their creation. Errors are reported in one line."""
 
 import os
 from pathlib import Path

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Frames survive any cut of the stream, and nothing outside the limit is buffered."""
+"""Frames are decoded however the stream is split, and a frame above the size limit is never buffered."""
 
 import pytest
 from hypothesis import given

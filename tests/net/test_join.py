@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Joining: the node proves the cluster before it tells its secret, and every failure is one clear line."""
+"""Joining: the node authenticates the cluster before it sends its secret. Every error is a single line."""
 
 import asyncio
 import contextlib

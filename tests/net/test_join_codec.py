@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The words of the join protocol: stable bytes, one version back, and no secret in a log."""
+"""The messages of the join protocol: a stable encoding, older requests, and no secrets in log output."""
 
 import msgpack
 import pytest

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Every node ends with the cluster's newest ring, whatever it began with."""
+"""Every node converges on the cluster's newest keyring, whichever keyring it started with."""
 
 import itertools
 import stat

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""An identity is stored whole or not at all."""
+"""A node's identity is stored completely or not at all."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What members believe, and everything they do not."""
+"""Sealed packets: authentic packets are accepted once, and forged, changed or replayed ones never."""
 
 import random
 from itertools import pairwise

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Sockets are tuned, and failures are words without numbers."""
+"""The options that are set on sockets, and error messages without error numbers."""
 
 import asyncio
 import contextlib

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Streams between members: proved, ordered, quick to notice a loss, and closed to everybody else."""
+"""Streams are authenticated and ordered, detect a lost peer quickly, and accept only members."""
 
 import asyncio
 import contextlib

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Contexts refuse what does not fit together and leave no key in a file."""
+"""TLS contexts reject mismatched identities and other authorities, and leave no key in a file."""
 
 import dataclasses
 import ssl

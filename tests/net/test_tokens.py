@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Join tokens are one word, survive copying, and do not betray their secret."""
+"""A join token is a single word, survives copying, and does not reveal its secret."""
 
 import re
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Real nodes of each release, and a cluster on three of them; harness.cluster drives them.
+"""Fixtures that boot real nodes of each Debian release, and form a cluster on three of them.
 
-Two more machines of the lab are no members: tests of joining and leaving use them. A test may leave the
-shared cluster in any state; the next one's fixture heals it.
+harness.cluster drives the nodes. The lab has two more machines that are not members, for the tests of
+joining and leaving. A test may leave the shared cluster in any state, because the fixture repairs it before
+the next test.
 """
 
 import os

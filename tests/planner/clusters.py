@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Clusters for the planner: made by hand, and drawn at random with up to 4 nodes and 4 units."""
+"""Clusters for the planner's tests: built by hand, or generated with up to 4 nodes and 4 units."""
 
 from dataclasses import replace
 

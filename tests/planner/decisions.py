@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The planner's decisions as the lines of the golden plans."""
+"""Formats the planner's decisions as the lines of the golden plans."""
 
 from collections.abc import Iterable, Iterator
 

@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stage for plans: a cluster in words, then what happens to it, and after each event what is decided.
+"""Interprets the golden plans: a script describes a cluster, then events, each with the decisions.
 
-    nodes a b c                     nodes that are online
-    unit db.service                 a unit that all of them have, and below it, indented, its [X-Synod] keys
-    > start db.service              an event; then, as explain() says it, what follows from it
+    nodes a b c                     the nodes that are online
+    unit db.service                 a unit on all nodes; its [X-Synod] keys follow on indented lines
+    > start db.service              an event; the resulting decisions follow, as explain() formats them
 
-Events: start U, stop U, move U N, drain N, undrain N, lost N, online N, set N ATTRIBUTE=VALUE, up U N and
-down U N (the agent saw it), failed U N, ended U N, stopped U N (what their agents prove), forget U N,
-nothing.
+The events are: start U, stop U, move U N, drain N, undrain N, lost N, online N, set N ATTRIBUTE=VALUE,
+forget U N, pause, ticket VERB NAME, and nothing. With up U N and down U N, the agent reports the unit's
+state. With failed U N, ended U N and stopped U N, it releases the unit's grant.
 """
 
 from collections.abc import Callable

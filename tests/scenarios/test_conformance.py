@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Every dependency and event of the matrix in the simulated cluster, against what systemd does on one node.
+"""Runs the whole conformance matrix in the simulator, and compares it with systemd on a single node.
 
-The outcomes of one node are recorded: ``make conformance`` writes them, and plays the matrix on real nodes.
+``make conformance`` records the outcomes of the single node, and runs the matrix on real nodes.
 """
 
 import itertools

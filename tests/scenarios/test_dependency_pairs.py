@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two keys together; the matrix has one at a time. What is expected is what systemd 257 does on one node."""
+"""Combinations of two dependency keys. The conformance matrix tests only one key at a time.
+
+The expected outcomes are those of systemd 257 on a single node.
+"""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a cluster costs in which nothing happens."""
+"""The messages, timers and work of an idle cluster stay small."""
 
 import cProfile
 from collections import Counter

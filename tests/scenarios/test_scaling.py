@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a start or a stop costs the engine for each provider does not grow with their number, nor entries."""
+"""The engine's work for each provider in a start or stop does not grow with the number of providers.
+
+The size of a log entry does not grow with the number of annotations either.
+"""
 
 import cProfile
 from collections import Counter

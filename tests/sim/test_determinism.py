@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One seed is one run: in this process, in another one, and under another hash seed."""
+"""A seed always gives the same run: in this process, in another process, and with another hash seed."""
 
 import os
 import subprocess

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Random schedules of faults and of users; a failure names the command that plays its seed again."""
+"""Fuzz runs with random faults and user commands. A failure names the command that replays its seed."""
 
 import os
 

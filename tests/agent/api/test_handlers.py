@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The order and the pace in which the node gets the questions of one large start."""
+"""The order and the rate at which the engine receives the gate and await requests of a large start."""
 
 import asyncio
 import io

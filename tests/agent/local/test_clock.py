@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A chore is done when the agent is awake anyway, and in its time if it is not."""
+"""A coalesced timer expires early if the agent wakes up shortly before it is due, and on time otherwise."""
 
 import asyncio
 

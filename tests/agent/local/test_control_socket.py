@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The agent's socket: both dialects, answers, and clients that misbehave."""
+"""The agent's control socket: the protocols of synod-wait and synodctl, and clients that misbehave."""
 
 import asyncio
 import json

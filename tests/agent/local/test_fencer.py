@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which nodes an agent says that it could fence: those whose device has told their state."""
+"""An agent reports that it can fence a node only after the fence device has returned that node's state."""
 
 import asyncio
 from pathlib import Path

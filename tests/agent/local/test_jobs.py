@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units as the node sees them: what cannot be proved gone still counts as running."""
+"""The unit states and jobs of the local node. A unit counts as running until its end is proven."""
 
 import asyncio
 from dataclasses import replace

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The findings of another process are those of verify."""
+"""The agent runs ``synodctl verify`` in a child process, and gets its warnings and errors."""
 
 import sys
 from pathlib import Path

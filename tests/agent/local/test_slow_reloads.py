@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The warning of a daemon-reload that takes more than a third of the lease."""
+"""The agent warns when a daemon-reload takes more than a third of the lease."""
 
 from types import SimpleNamespace
 

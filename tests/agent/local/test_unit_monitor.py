@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""How often annotations are read: with 1,000 of them PID 1 is busy for seconds each time."""
+"""The unit monitor reads annotations no more often than necessary, and reports only the jobs of gates.
+
+Reading 1,000 annotations keeps PID 1 busy for seconds.
+"""
 
 import asyncio
 from types import SimpleNamespace

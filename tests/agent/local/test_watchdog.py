@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The watchdog is pinged only while PID 1 reads notifications. Needs root, to send for another process."""
+"""The agent pings the watchdog only while PID 1 reads notifications.
+
+These tests need root, because they send notifications on behalf of another process.
+"""
 
 import asyncio
 import contextlib

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a node without a memory does to its units: it stops what nobody vouches for, and starts nothing."""
+"""An agent in degraded mode starts no exclusive unit, and stops those that run under an armed watchdog."""
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path

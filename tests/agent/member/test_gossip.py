@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Agents' gossip on loopback with real sockets; streams are named stand-ins that a test speaks for."""
+"""The agent's gossip service, with real sockets on loopback. The tests simulate the streams."""
 
 import asyncio
 import io

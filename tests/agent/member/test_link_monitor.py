@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A real interface in a network namespace of its own, whose cable is pulled."""
+"""The link monitor reports the loss and the return of the carrier of a real network interface.
+
+The interface is in a network namespace of its own.
+"""
 
 import asyncio
 import os

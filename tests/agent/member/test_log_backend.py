@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an agent keeps of a log in etcd, from one start to the next; no etcd answers here."""
+"""The local copy of a log in etcd, which an agent keeps across restarts. These tests run without etcd."""
 
 import logging
 from dataclasses import replace

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Membership on disk: the marker last, damage in one line."""
+"""The membership files: the marker file is written last, and damage is reported in one line."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl log`` where something is wrong; tests/golden/cli/ has what it prints of a good log."""
+"""``synodctl log`` on a damaged or unreadable log. tests/golden/cli/ has its output for an intact log."""
 
 import json
 import os

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl plan and apply: files of this machine, and the state that the agent gives."""
+"""``synodctl plan`` and ``synodctl apply``, with local unit files and the state that the agent returns."""
 
 import json
 from base64 import b64encode

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl why: what it finds on the state that comes with the agent's answer."""
+"""``synodctl why``: the explanations that it derives from the replicated state in the agent's reply."""
 
 import json
 from base64 import b64encode

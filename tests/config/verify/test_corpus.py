@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The linter against units as people get them wrong: corpus/bad/, where each case says what is to be found.
+"""Runs the linter on corpus/bad/, a collection of units with typical mistakes.
 
-A case is a unit file, or a directory with what lies in /etc/systemd/system of a node called node1. Nothing
-may be found in it but
+A case is a unit file, or a directory with the contents of /etc/systemd/system on a node called node1.
+Comments in the case list the expected findings, and the linter must report no others:
 
-    #: CODE WORDS        at the next line that is none of these, and these words are told
-    #@ FILE CODE WORDS   about a file as a whole
+    #: CODE WORDS        a finding at the next line that is not such a comment; its message contains WORDS
+    #@ FILE CODE WORDS   a finding about FILE as a whole
 """
 
 import re

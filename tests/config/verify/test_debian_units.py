@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The linter against units that others wrote, as Debian installs them: a false alarm is its fault."""
+"""The linter reports no false positives for the units that Debian's packages install."""
 
 import subprocess
 from pathlib import Path

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.verify.graph: orderings and the circles in them."""
+"""synod.config.verify.graph: ordering dependencies, and the detection of cycles in them."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.config.verify.linter: each code with a tree that has it, and one like it that has not."""
+"""synod.config.verify.linter: for each code, a tree that triggers it and a similar tree that does not."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Small scripts as fence agents; each of them leaves what it was told in a file."""
+"""Small scripts that act as fence agents. Each script records its input in a file."""
 
 from collections.abc import Callable
 from pathlib import Path

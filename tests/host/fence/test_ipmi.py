@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Debian's fence agents, and a management controller: OpenIPMI's, with a file for the machine behind it."""
+"""Debian's fence agents against OpenIPMI's simulated management controller.
+
+A file stands in for the machine that the controller switches on and off.
+"""
 
 import socket
 import subprocess

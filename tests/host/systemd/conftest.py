@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A real dbus-daemon on a private socket, and a service on it that behaves as systemd's manager does."""
+"""A real dbus-daemon on a private socket, with a fake service that behaves like systemd's manager."""
 
 import asyncio
 import socket

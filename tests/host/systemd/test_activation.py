@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who asked for a unit, and callers that wait for its name on a real dbus-daemon."""
+"""Finding the trigger of a unit's activation, and refusing callers that wait for its D-Bus name.
+
+The tests use a real dbus-daemon.
+"""
 
 import asyncio
 

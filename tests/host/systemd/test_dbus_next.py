@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The same tests again on the other D-Bus library, which must be chosen before anything is imported."""
+"""Repeats the D-Bus tests with the other library, dbus-next, which must be selected before any import."""
 
 import importlib.util
 import os

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.host.systemd.durations: what PID 1 remembers, and what it allows."""
+"""synod.host.systemd.durations: start and stop times, estimated from the last run or from the timeouts."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A restart that lies between two reads shows in the count of jobs, and one that was cancelled does not."""
+"""The count of completed jobs includes a restart between two reads of a unit, unless it was cancelled."""
 
 import asyncio
 from dataclasses import replace

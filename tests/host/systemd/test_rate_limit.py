@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Many jobs reach PID 1 in bursts and in order; a few of them wait for nothing."""
+"""Many jobs are sent to PID 1 in bursts and in order. A small number of jobs is sent without delay."""
 
 import asyncio
 from itertools import groupby

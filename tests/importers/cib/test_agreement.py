@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Plans for the cases of an outside scheduler suite, if that lies beside the repository.
+"""Compares plans with the expected states of an external suite of scheduler tests, if it is present.
 
-The suite is not ours and its text is not copied: it brings the states that are expected and its own judge.
+The suite is looked for beside the repository, and none of its text is copied here. It provides the expected
+states and its own checker.
 """
 
 import importlib.util

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Untrusted XML: what is refused, and where the error is."""
+"""Parsing of untrusted XML: which documents are rejected, and the line numbers of errors."""
 
 from pathlib import Path
 

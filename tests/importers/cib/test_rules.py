@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Dates, spans and rules as CIBs write them."""
+"""Parsing and evaluation of the dates, time spans and rules of a CIB."""
 
 from datetime import UTC, datetime
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl import cib``: drop-ins, commands, and what was dropped with its line."""
+"""``synodctl import cib``: the drop-ins and commands that it writes, and its list of dropped settings."""
 
 import json
 from pathlib import Path

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``synodctl import fleet``: a shop, held in tests/golden/fleet; SYNOD_REWRITE=1 rewrites the answer."""
+"""``synodctl import fleet``, on the example in tests/golden/fleet and on invalid input.
+
+SYNOD_REWRITE=1 rewrites the expected output.
+"""
 
 import json
 import os

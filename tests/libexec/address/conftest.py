@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""libexec/synod-address, as a module for what computes and as a program for what acts."""
+"""Provides libexec/synod-address as a module, to test its pure functions, and as a program."""
 
 from importlib.machinery import SourceFileLoader
 from importlib.util import module_from_spec, spec_from_loader

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""libexec/synod-address on two machines made of a network namespace each, with one cable between them."""
+"""libexec/synod-address in two network namespaces that are connected by a single link."""
 
 import contextlib
 import os

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What must hold after every step of every node, whatever the world did. Knows neither faults nor etcd.
+"""The invariants of the etcd log, which are checked after every step of every node.
 
-The properties are those of tests/log/raft that are not about how Raft does it, with the same names.
+The checker knows nothing about faults or etcd. Its properties are those of tests/log/raft that are not
+specific to Raft, and they have the same names.
 """
 
 from collections.abc import Sequence

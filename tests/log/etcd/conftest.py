@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One etcd serves the tests of a module."""
+"""Fixtures that start a single etcd server for all tests of a module."""
 
 from collections.abc import Iterator
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Cores and gateways together, each a node without units, in one event loop."""
+"""Log members without units, each a core with its etcd gateway, which share one event loop."""
 
 import asyncio
 import ssl

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""An etcd in memory, as far as the log uses one: revisions, transactions, leases, compaction, history.
+"""An in-memory model of the etcd features that the log uses.
 
-It speaks what the JSON gateway speaks; test_model.py holds it to the real one, question by question.
+These are revisions, transactions, leases, compaction and history. The model speaks the protocol of etcd's
+JSON gateway. test_model.py compares each of its replies with the reply of a real etcd.
 """
 
 import bisect

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Debian's etcd-server on loopback: one member or several, in clear or with TLS."""
+"""Runs Debian's etcd-server on loopback, with one or several members, and with or without TLS."""
 
 import contextlib
 import http.client

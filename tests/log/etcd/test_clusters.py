@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whole clusters on an etcd: what they owe their units, whatever happens to either."""
+"""Simulated clusters with their log in etcd keep their guarantees when nodes or etcd fail."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The way of a log between disks and a real etcd, as far as one node and its settings decide it."""
+"""Migration of the log from the disks to a real etcd and back: the steps of a node, and its settings."""
 
 import asyncio
 from dataclasses import replace

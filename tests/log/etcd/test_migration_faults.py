@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whole clusters whose log moves into etcd while things go wrong: never two copies, nothing forgotten.
+"""Migration of a simulated cluster's log to etcd during faults: no unit runs twice, no state is lost.
 
-The machines do here what synod.agent.member.log_migration has agents do; test_migration.py holds that to the
-real etcd.
+The simulated machines perform the same steps as synod.agent.member.log_migration. test_migration.py tests
+that module against a real etcd.
 """
 
 import pytest

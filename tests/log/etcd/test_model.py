@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The model of etcd says what the real one says."""
+"""The model of etcd gives the same replies as a real etcd."""
 
 from typing import Any
 

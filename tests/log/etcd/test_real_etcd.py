@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes on a real etcd whose members die and return, watched by the checker of the fuzz runs."""
+"""Nodes on a real etcd whose members are killed and restarted, under the checker of the fuzz runs."""
 
 import contextlib
 from collections.abc import AsyncIterator

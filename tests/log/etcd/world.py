@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Nodes around one etcd, in virtual time: all that may go wrong does, as a seed says, then calms down."""
+"""Simulates nodes and their etcd in virtual time: a seed selects the faults, and a calm period follows."""
 
 import heapq
 import random

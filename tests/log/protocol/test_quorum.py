@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Against twins that try every majority there is."""
+"""Compares the quorum functions with reference implementations that try every possible majority."""
 
 from itertools import combinations
 

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Known ways to get Raft wrong, most of them found in software that was shipped.
+"""Mutations with known mistakes in implementing Raft. Most of them were found in released software.
 
-Each replaces one decision of the core, and names the properties of which one must be seen broken.
+Each mutation replaces one decision of the core, and lists properties. The checker must report a violation of
+one of these properties.
 """
 
 from collections.abc import Callable

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Known ways to carry out wrongly what a right core asks for: by its disk, its clients and its operators.
+"""Mutations in which the core is correct, but its disk, its clients or its operators make a mistake.
 
-Raft's own properties say nothing about some of these. Only what clients were told gives them away.
+Some of them violate none of Raft's own properties. Only the replies that clients received reveal those.
 """
 
 from collections.abc import Callable, Sequence

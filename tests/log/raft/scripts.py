@@ -1,29 +1,29 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A world that does nothing by itself: golden scripts say which message arrives and which write completes.
+"""Interprets the golden scripts of Raft. A script decides when messages arrive and writes complete.
 
-A script is a sequence of blocks, separated by blank lines: ``# why``, commands, ``----``, what then
-happened.
+A script is a sequence of blocks that are separated by blank lines. A block has a ``# comment``, commands, a
+line ``----``, and the expected output.
 
-    cluster A B / joiner C      founders, up; a node that knows nothing, up
-    tick A                      let A's deadline come, for A alone
-    elect A B C                 the same, then A, B and C settle A's election among them
-    reign A B C                 founders, up, and A leads them: how many scripts begin
-    run 500ms                   let time pass; messages and writes take no time
-    stall 1s                    let time pass without anybody noticing
-    settle                      like run, without letting time pass
-    deliver A B [N] / drop A B  the messages (the first N) from A to B arrive, or are lost
-    repeat A B                  the next message from A to B arrives; a copy stays, behind the others
-    write A / flush A / fail A  A's oldest write completes; all of them do, if any; the oldest fails
-    compact A / save A          A hands over its state, to forget entries; its oldest snapshot is durable
+    cluster A B / joiner C      start the founding members; start a node with an empty log
+    tick A                      advance the time to A's deadline, and step only A
+    elect A B C                 the same, then complete A's election among A, B and C
+    reign A B C                 start the founding members and elect A; many scripts begin with this
+    run 500ms                   advance the time; messages and writes complete immediately
+    stall 1s                    advance the time without stepping any node
+    settle                      like run, without advancing the time
+    deliver A B [N] / drop A B  deliver or drop the messages (the first N) from A to B
+    repeat A B                  deliver the next message from A to B, and queue a copy behind the others
+    write A / flush A / fail A  complete A's oldest write; complete all its writes; fail the oldest write
+    compact A / save A          A takes a snapshot to discard entries; its oldest snapshot becomes durable
     propose A TEXT[*N] [SEQ]    read A TOKEN    change A OPERATION B    transfer A B
-    cut A B / heal              lose everything between A and B; stop doing so
-    reset A B                   the stream between A and B is reset
-    doubt A B                   B's machine does not answer A at the moment
-    crash A / start A / wipe A  power cut, power on, the disk is replaced
-    rejoin A                    A, which was removed, gets a new disk and a new identity
-    fence A B                   A proves B to be off, which it is from then on
-    prove A B                   A hears that B was off, which is back
-    state / log A               print
+    cut A B / heal              drop all traffic between A and B; repair all links
+    reset A B                   reset the stream between A and B
+    doubt A B                   notify A that B's machine does not respond at the moment
+    crash A / start A / wipe A  cut A's power; power A on; replace A's disk
+    rejoin A                    give A, which was removed, a new disk and a new identity
+    fence A B                   power B off, and give A the proof
+    prove A B                   give A the proof that B was off, although B is running again
+    state / log A               print the state of the nodes; print A's log
 """
 
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Known ways to get snapshots wrong, in the core and on the disk."""
+"""Mutations with known mistakes in handling snapshots, in the core and on the disk."""
 
 from dataclasses import replace
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Whoever proposes gets one answer."""
+"""A proposal gets a single result: it is never reported as both committed and rejected."""
 
 from synod.base.ids import NodeName
 from synod.log.protocol.effects import Committed, ProposalRejected

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a peer sends may be anything: it never raises, and never breaks a property."""
+"""No message from a peer makes the Raft core raise an exception or violate a property."""
 
 import pytest
 from hypothesis import given, settings

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the contract suite needs of an engine: members that can be started, crashed and cut off."""
+"""The clusters that the contract tests use: their members can be started, crashed and disconnected."""
 
 import asyncio
 import shutil

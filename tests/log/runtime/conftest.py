@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Clusters of three members, one for each engine that can be had here."""
+"""Fixtures with a cluster of three members, for each log backend that is available on this machine."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Three machines with a member of the log and one of Debian's etcd each, which live and die together."""
+"""A cluster of three machines. Each runs a log member and an etcd server, which start and die together."""
 
 import asyncio
 from pathlib import Path

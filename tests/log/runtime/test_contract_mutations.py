@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The contract suite is proved by engines that break it: each test fails for the one that breaks its point.
+"""Checks the contract tests: each test must fail for a backend that violates its guarantee.
 
-A breach replaces one decision of the embedded engine once the cluster has a leader.
+A breach replaces one decision of the embedded log after the cluster has elected a leader.
 """
 
 import asyncio

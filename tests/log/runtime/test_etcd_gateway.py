@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """synod.log.runtime.etcd_gateway: a request's outcome when the server replies badly, late, or never.
 
-How it gets on with a real etcd is in tests/log/etcd.
+tests/log/etcd tests the gateway against a real etcd.
 """
 
 import asyncio

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The log behind its thread: order, group commit, one failure for good."""
+"""The log's writer thread: the order of writes, group commit, and that a failed write is the last."""
 
 import asyncio
 import resource

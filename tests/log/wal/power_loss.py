@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A power cut after any system call, and all that it may leave of a directory.
+"""Simulates a power loss after any system call, and generates the states in which it leaves a directory.
 
-What was not synced may be there or not: the names in the directory, the bytes in the files, both or neither.
+Data that was not synced may survive or not. That applies separately to the directory's entries and to the
+contents of the files.
 """
 
 import os

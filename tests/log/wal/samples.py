@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Writes for logs: random ones that a node could have made, and the plain meaning of a sequence of them."""
+"""Sample and random writes for the write-ahead log, and a simple model of the state that they produce."""
 
 from collections.abc import Sequence
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.log.wal.times: which entries were there at a time, and what nobody knows."""
+"""synod.log.wal.times: finding the last entry that had arrived at a given time, and gaps in the record."""
 
 from pathlib import Path
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A log in which a cluster is founded."""
+"""A fixture with the log of a newly founded cluster."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Mistakes of users and broken machines: one clear line, the promised exit status, and nothing changed."""
+"""User mistakes and broken machines cause a one-line error, the documented exit status, and no change."""
 
 import contextlib
 import subprocess

@@ -194,7 +194,7 @@ def test_a_start_that_is_skipped_before_a_new_agent_watches_is_made_again(cluste
 
 
 def test_a_job_of_a_gate_that_is_no_start_has_the_provider_loaded_and_nothing_else(cluster: Cluster) -> None:
-    """The signal of a job does not tell its type (safety rule 6.1)."""
+    """The signal of a job does not tell its type (docs/safety.md, 6.1)."""
     first = "[X-Synod]\nNodes=node1\n[Service]\nExecStart=/bin/sleep infinity\n"
     second = first.replace("node1", "node2\nRequires=first.service")
 

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Rights claimed by hand, wrong clocks, addresses that are taken: nothing runs twice, and it is said.
+"""Forged grants, wrong clocks and addresses in use: no unit runs twice, and the problem is reported.
 
-What cannot be had in a container is simulated: the machines share one clock, so that a step of the wall
-clock is a library under the agent that adds to CLOCK_REALTIME and to nothing else.
+Containers share the host's clock, so a step of the wall clock is simulated. A library that is preloaded into
+the agent adds an offset to CLOCK_REALTIME only.
 """
 
 import subprocess

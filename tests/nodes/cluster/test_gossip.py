@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Who is suspected, by whom, and that nothing but a proof moves a unit."""
+"""Gossip on real nodes: which nodes suspect which, and that a suspicion alone never moves a unit."""
 
 import time
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What else of a host has a say: logind, which may refuse or put off a shutdown, the bus, and PID 1."""
+"""Interference from the host: logind refuses or delays a shutdown, the bus freezes, or PID 1 is slow."""
 
 import os
 import signal

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The life of nodes and units: power, boots, placement, leaving, packages, other types of units."""
+"""The life cycle of nodes and units: poweroff, boot, placement, leaving, packages, other unit types."""
 
 import shutil
 import subprocess

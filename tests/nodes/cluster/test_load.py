@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What keeps PID 1 and the agent busy for seconds, in a lab of its own; ``make faults-crowd`` has more."""
+"""Workloads that keep PID 1 and the agent busy for seconds. ``make faults-crowd`` has more of them.
+
+These tests use a lab of their own.
+"""
 
 import os
 import time

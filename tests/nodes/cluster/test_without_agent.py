@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What clients get while no agent listens: local state from PID 1, or a start through a socket unit."""
+"""Clients while no agent listens: they get the local state from PID 1, or a socket unit starts the agent."""
 
 import re
 import textwrap

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""README's first command does what README says."""
+"""``make demo``, the first command in README.md, runs and passes all its checks."""
 
 import re
 import subprocess

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A part of ``make conformance``: dependencies on real nodes against what systemd did on one.
+"""A part of ``make conformance``: dependencies across real nodes behave as they do on a single node.
 
-tests/scenarios/test_conformance.py has the whole matrix, in the simulated cluster.
+tests/scenarios/test_conformance.py runs the whole matrix in the simulator.
 """
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A start that has found one provider up and waits for another one, while the first is restarted."""
+"""A start has found its first provider up and waits for a second, while the first is restarted."""
 
 import pytest
 

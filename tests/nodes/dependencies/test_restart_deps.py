@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A unit that runs on after the failure of what it requires: across nodes as on one that has no cluster."""
+"""A unit that keeps running after its provider has failed behaves as it would on a single node."""
 
 import time
 from collections.abc import Iterator

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Dependencies that go by the states of a unit, which differ with systemd's version, and not by a grant."""
+"""Dependencies that follow a unit's states instead of its grant. The states vary with systemd's version."""
 
 from base64 import b64decode
 

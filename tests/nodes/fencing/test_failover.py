@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Failover on real nodes: elsewhere within the bound, never two copies.
+"""Failover on real nodes: a unit starts on another node within the bound, and never runs twice.
 
 Without a fence device, a lost node's units move once its lease and its watchdog have certainly expired.
 """

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Failover with a fence device on real nodes: its word is a proof, its failure is none."""
+"""Failover with a fence device on real nodes: its confirmation is proof, and its failure proves nothing."""
 
 import os
 import time

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two nodes that can switch each other off, and no third: whoever is left goes on, and never both."""
+"""Two nodes with fence devices for each other: the surviving node continues alone, and never both."""
 
 import os
 import time

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two nodes: no failover pair, as they say themselves, until a witness votes."""
+"""Two nodes report that they cannot take over from each other, and can do so once a witness votes."""
 
 import os
 import time

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Starts that no user has asked for: by timers, sockets, paths and calls on the message bus, on any node."""
+"""Starts that timers, sockets, paths and D-Bus calls trigger, on any node."""
 
 import time
 from collections.abc import Iterator

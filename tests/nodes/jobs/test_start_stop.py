@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The main job: systemctl on any node starts and stops in order across nodes."""
+"""The main feature: systemctl on any node starts and stops units in order across nodes."""
 
 import json
 

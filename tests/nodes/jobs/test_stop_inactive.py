@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Which jobs PID 1 carries to synod-pending@: the stop of a unit that waits to come back, and no others."""
+"""synod-pending@ reveals the stop of a unit whose start is pending, and no other job counts as a stop."""
 
 import time
 from collections.abc import Iterator

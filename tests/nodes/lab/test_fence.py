@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Fencing of real nodes by the lab's power switch, and by what it may do wrong."""
+"""Fencing of real nodes through the lab's power switch, also when the switch misbehaves."""
 
 import os
 import subprocess

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Debian's etcd on the nodes of a lab, as its own unit and with TLS, and the settings of its agents."""
+"""Runs Debian's etcd as a unit with TLS on the nodes of a lab, and configures the agents to use it."""
 
 from synod.base.ids import NodeName
 from synod.lab.cluster import Lab

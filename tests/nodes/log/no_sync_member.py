@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A member that acknowledges what its disk was never asked to keep."""
+"""A deliberately broken log member that acknowledges writes without syncing them to disk."""
 
 import os
 

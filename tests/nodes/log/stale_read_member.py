@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A member that answers reads from what it happens to know."""
+"""A deliberately broken log member that answers reads from its local state, without a read barrier."""
 
 from faults.log.member import embedded, main
 from synod.base.usec import Usec

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Log=etcd on real nodes that run the members of etcd as well, so that a power loss takes one of each."""
+"""Log=etcd on real nodes that also run the etcd servers, so that a power loss hits an agent and a server."""
 
 import os
 import time

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A voter whose log is gone or damaged says so, takes part in nothing, and comes back as a new member."""
+"""A voter whose log is missing or damaged reports that, stays passive, and returns as a new member."""
 
 from collections.abc import Iterator
 

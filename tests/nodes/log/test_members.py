@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Real members under real faults, for a minute, and two that are broken: their histories must not pass."""
+"""Real log members under real faults for a minute: their histories must be linearizable.
+
+The histories of two deliberately broken members must fail the same check.
+"""
 
 import os
 import random

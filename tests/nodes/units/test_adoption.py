@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units that run before they are annotated, before their node joins, before there is a cluster; drift."""
+"""Units that already run when they are annotated, their node joins, or the cluster is founded.
+
+Also tests a node whose annotation differs from the adopted annotation.
+"""
 
 from collections.abc import Iterator
 from typing import Any

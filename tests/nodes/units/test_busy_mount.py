@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A mount that is in use: its stop job fails and it is still up. The simulator calls that a stuck unit."""
+"""A busy mount: its stop job fails, and it stays active. The simulator calls this a stuck unit."""
 
 import contextlib
 from collections.abc import Iterator

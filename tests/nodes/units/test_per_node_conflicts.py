@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Conflicts= with what runs everywhere: the gate of an instance opens for one run at a time."""
+"""Conflicts= with a per-node unit: the gate of an instance opens for a single run at a time."""
 
 import subprocess
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""When a unit with Instances=all is down for others: no grant tells, only what its nodes report."""
+"""When a per-node unit counts as down for other units. It has no grant, so its nodes' reports decide."""
 
 import time
 

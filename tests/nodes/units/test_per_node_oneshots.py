@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What requires a command with Instances=all: PID 1 forgets such a unit as soon as it has ended."""
+"""Dependents of a oneshot with Instances=all. PID 1 unloads such a unit as soon as it has ended."""
 
 import pytest
 

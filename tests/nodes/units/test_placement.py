@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Room, zones and company on real nodes, as a user of systemctl and synodctl why meets them."""
+"""Capacity, zones and affinity on real nodes, as seen through systemctl and ``synodctl why``."""
 
 from collections.abc import Iterator
 

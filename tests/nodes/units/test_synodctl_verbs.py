@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What administrators say of units and of the cluster, on real nodes: moves, roles, tickets, pauses."""
+"""Administrators' commands for units and the cluster, on real nodes: moves, roles, tickets, pauses."""
 
 import re
 import time

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What goes beyond Pacemaker, held to exhaustive search: repairs, sets that keep apart, zones."""
+"""Compares the planner's extensions to Pacemaker with an exhaustive search: repairs, apart sets, zones."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence

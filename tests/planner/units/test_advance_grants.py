@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Grants in advance are those that the leader would give, or void."""
+"""Grants that a node proposes together with a start request equal the leader's plan, or are void."""
 
 from copy import deepcopy
 from dataclasses import fields, replace

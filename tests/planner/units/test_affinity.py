@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""PreferWith= and PreferApart=: what Pacemaker does with a finite colocation, but what runs stays."""
+"""PreferWith= and PreferApart= act like a finite colocation in Pacemaker, but move no running unit."""
 
 from dataclasses import replace
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Room for the engine's units, in random clusters: never exceeded, used if that helps, and all rests."""
+"""Capacity in random clusters: it is never exceeded, no unit waits that would fit, and plans converge."""
 
 import random
 from collections import Counter

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.units.constraints: every reason why a node may not run a unit, in words."""
+"""synod.planner.units.constraints: every reason why a node may not run a unit, and its message."""
 
 from dataclasses import replace
 

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Plans in words, held in tests/golden/plans/; SYNOD_REWRITE=1 rewrites them, and the diff is the review."""
+"""Compares the planner's decisions with the golden files in tests/golden/plans/.
+
+SYNOD_REWRITE=1 rewrites the files; review the diff afterwards.
+"""
 
 import os
 from pathlib import Path

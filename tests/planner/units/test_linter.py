@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What ``synodctl verify`` calls impossible, the planner cannot do: not until the line blamed is gone."""
+"""If ``synodctl verify`` calls a placement impossible, the planner finds none until the line is removed."""
 
 import re
 from itertools import count

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.units.score: what speaks for a node and against it, summed up."""
+"""synod.planner.units.score: adding up the scores for and against a node."""
 
 from functools import reduce
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.whatif.downtime: who needs a unit is down for longer than it is."""
+"""synod.planner.whatif.downtime: a dependent is down for longer than its provider."""
 
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.planner.whatif.rollout: what new annotations do, and that they do it when they come."""
+"""synod.planner.whatif.rollout: the predicted effects of new annotations match their actual effects."""
 
 from dataclasses import replace
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Failback=: what becomes of a unit when the node that it prefers is back."""
+"""Failback=: whether a unit moves back when its preferred node returns."""
 
 import pytest
 

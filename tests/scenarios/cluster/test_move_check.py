@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A unit runs on when what it requires has failed, and could not start again: no needless move stops it."""
+"""A running unit is not moved needlessly while it could not start again because its provider has failed."""
 
 import pytest
 

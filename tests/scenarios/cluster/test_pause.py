@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl pause: the cluster does nothing of its own accord, and makes up for it afterwards."""
+"""synodctl pause: the cluster takes no action by itself, and catches up after the pause."""
 
 from synod.base.ids import NodeName
 from synod.engine import status

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Where units go: drain, move, leave, join, Instances=, partners, differing annotations."""
+"""The placement of units: drain, move, leave, join, Instances=, colocation, differing annotations."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What administrators choose for the whole cluster: where units go that could be anywhere."""
+"""The cluster property Strategy=: the placement of units that may run on any node."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A node that gets the state in one piece: what runs goes on, and nothing is done from what is past."""
+"""A node that installs a snapshot keeps its units running, and does not act on outdated state."""
 
 from synod.base.exits import ExitStatus
 from synod.engine.protocol.requests import AttributeRequest, StartUnits, StopUnits

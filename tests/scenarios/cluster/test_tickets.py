@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Ticket=: a unit runs while the cluster has what it needs."""
+"""Ticket=: a unit runs only while the cluster has the tickets that the unit needs."""
 
 import pytest
 

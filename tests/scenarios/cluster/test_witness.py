@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two nodes, and a third that only votes; machines that nobody can prove to be off."""
+"""Two nodes and a witness, and ``synodctl confirm-off`` for a node that cannot be fenced otherwise."""
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The rest of systemd.unit(5)'s dependencies, across nodes."""
+"""The other dependencies of systemd.unit(5) across nodes, such as Requisite= and PropagatesStopTo=."""
 
 import pytest
 

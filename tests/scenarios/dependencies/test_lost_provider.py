@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The stop of a provider that is gone raises no barrier: what requires it is stopped all the same."""
+"""The stop of a provider that has crashed or is lost has no barrier, but still stops its dependents."""
 
 import pytest
 

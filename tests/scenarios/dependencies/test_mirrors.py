@@ -28,7 +28,7 @@ def targets(world: World) -> tuple[bool, bool]:
 
 @pytest.mark.parametrize(("key", "up"), [("wants", (True, False)), ("binds_to", (True, True))])
 def test_an_unneeded_mirror_lingers(key: str, up: tuple[bool, bool]) -> None:
-    """Safety rule 5.7."""
+    """See docs/safety.md, 5.7."""
     world = running(key)
     systemctl(world, "c", "stop", "web")
     world.run(LINGER_USEC - SEC)

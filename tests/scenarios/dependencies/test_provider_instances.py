@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A provider with Instances=all that is up, but not as often or not where a unit means it."""
+"""A provider with Instances=all is up, but has too few instances or none on the node that needs it."""
 
 import pytest
 

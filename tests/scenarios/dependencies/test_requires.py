@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What an exclusive unit requires has no mirror: its gate waits for it, and the barrier stops the unit."""
+"""An exclusive unit's Requires= has no mirror: its gate waits for the provider, and the barrier stops it."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A unit runs on after the end of what it requires; then that is stopped, or another provider restarted."""
+"""A unit keeps running after its provider has ended; then that provider is stopped, or another restarted."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""After= without a requirement orders two stops, whatever has brought them about, and holds up no other."""
+"""After= without a requirement orders two stops, whatever caused them, and delays no other stop."""
 
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""LeaseSec= of one node: it has more time, and the others wait as much longer."""
+"""A longer LeaseSec= on a node gives that node more time, and delays a takeover by the same amount."""
 
 from dataclasses import replace
 

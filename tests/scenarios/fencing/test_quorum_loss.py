@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""OnQuorumLoss=: what a node without the quorum does with a unit that nobody else can take over."""
+"""OnQuorumLoss=: whether a node without a quorum stops its units, and failure detection in an outage."""
 
 from itertools import combinations
 

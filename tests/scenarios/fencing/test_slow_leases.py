@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A renewal of the lease counts however late it comes, and never for longer than the lease."""
+"""A late renewal of the lease is still valid, but never for longer than the length of the lease."""
 
 import pytest
 

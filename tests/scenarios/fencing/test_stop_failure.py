@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""OnStopFailure=: a unit that does not end keeps its grant, or costs its node a reset."""
+"""OnStopFailure=: a unit that cannot be stopped keeps its grant, or causes a reset of its node."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The bounds that synodctl prints: added up from what is configured, and never exceeded in the simulator."""
+"""The times of ``synodctl bounds`` follow from the settings, and no simulated failover exceeds them."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two nodes with fence devices for each other, and nobody else who votes."""
+"""Two nodes with fence devices for each other, and no third voter."""
 
 from collections.abc import Iterator
 

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""One command after the other, each when all is at rest: nothing is left over from an earlier one.
+"""Sequences of commands, each on an idle cluster: an earlier command leaves nothing behind.
 
-The matrix of test_conformance plays single events. Here every run of a unit is counted against a model of
-systemd.unit(5), with the intended difference that what went down with its provider comes back with it.
+The matrix of test_conformance covers single events. These tests count every run of a unit, and compare the
+counts with a model of systemd.unit(5). The model has one intended difference: a unit that stopped with its
+provider starts again with it.
 """
 
 import itertools

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""PID 1 executes itself anew (daemon-reexec): what it was asked just then, it may never have taken."""
+"""During a daemon-reexec, PID 1 may leave a request unanswered, and may or may not have queued its job."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A restart that somebody ends before it is over leaves its unit down, as on one node."""
+"""A restart that an administrator interrupts leaves the unit stopped, as on a single node."""
 
 from itertools import product
 

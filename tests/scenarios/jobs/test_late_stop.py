@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stop that an agent sees late is an administrator's, whatever reasons the agent has found by then."""
+"""An administrator's stop counts even if the agent sees it late and has its own reason to stop by then."""
 
 from collections.abc import Callable
 from dataclasses import replace

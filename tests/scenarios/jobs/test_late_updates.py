@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""On a busy machine PID 1 reports late. Old updates must not count as new, nor one stop as another."""
+"""On a busy machine PID 1 reports late. The agent must not take old updates as new, or confuse two stops."""
 
 from types import SimpleNamespace
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A start takes one commit, and what can be done while its gate begins decides nothing."""
+"""A start takes a single commit, and the prefetch for a queued gate starts and decides nothing."""
 
 import cProfile
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""systemctl start, stop and restart on annotated units (architecture, section 4)."""
+"""systemctl start, stop and restart on annotated units (ARCHITECTURE.md, "A start" and "A stop")."""
 
 import pytest
 

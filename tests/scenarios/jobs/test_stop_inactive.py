@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stop of a unit that waits to be started on this node: it is inactive, and is to stay so."""
+"""The stop of an inactive unit whose start is pending on this node: the unit must stay inactive."""
 
 import pytest
 

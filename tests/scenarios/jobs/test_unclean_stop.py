@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A stop may leave a unit failed: it is a stop all the same, also in the middle of a start."""
+"""A stop that leaves the unit failed still counts as a stop, even if it interrupts a start."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A second command before the log has the first one: milliseconds later, or while there is no quorum."""
+"""A second command before the first is committed: milliseconds later, or while there is no quorum."""
 
 from dataclasses import replace
 from functools import partial

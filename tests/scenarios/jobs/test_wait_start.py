@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl start --wait with Instances=all: it waits for every node, and for none in vain."""
+"""synodctl start --wait with Instances=all waits for every node, and reports instances that do not start."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synodctl stop --wait: success means that nothing of the unit runs."""
+"""synodctl stop --wait succeeds only when no instance of the unit is running."""
 
 import pytest
 

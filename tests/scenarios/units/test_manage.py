@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Manage=no: the cluster keeps two copies from running, and leaves all else to administrators."""
+"""Manage=no: the cluster prevents a second instance, and leaves everything else to administrators."""
 
 from synod.base.ids import NodeName
 from synod.engine import status

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""OnFailure= and OnSuccess= of a unit that keeps its grant: they follow its end, and go by how that went."""
+"""OnFailure= and OnSuccess= of a unit that keeps its grant: each exit triggers the key for its result."""
 
 from typing import Any
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A per-node unit is still wanted when its last instance has failed, or systemctl has stopped it.
+"""A per-node unit keeps its desired state when its last instance fails or is stopped by systemctl.
 
-For other units it is down all the same: it upholds nothing, and is nobody's requisite.
+Other units still see it as down: its Upholds= has no effect, and it satisfies no Requisite=.
 """
 
 import pytest

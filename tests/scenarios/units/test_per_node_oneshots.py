@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Providers with Instances=all that are never active: commands, and units that a condition skips."""
+"""Providers with Instances=all that never become active: oneshots, and units that a condition skips."""
 
 from dataclasses import replace
 

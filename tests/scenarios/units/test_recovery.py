@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Units that fail: tried again in place, then elsewhere, then given up with the reason."""
+"""A failed unit is restarted on its node, then on other nodes, and finally left failed with a reason."""
 
 import pytest
 

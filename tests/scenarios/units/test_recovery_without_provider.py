@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A unit that can run without its provider is recovered in the usual time, whatever has become of that one.
+"""A unit that can run without its provider is recovered in the usual time, whatever the provider's state.
 
 Fuzz runs give a cluster ten minutes to converge, so they miss a wait that ends with a timeout.
 """

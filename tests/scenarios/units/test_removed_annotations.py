@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Annotations that are taken away, or lose their number, from a unit that runs under a grant."""
+"""A unit runs under a grant while its annotation is removed, or is changed to Instances=all."""
 
 import pytest
 

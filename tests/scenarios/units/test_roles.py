@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Roles: a second unit that goes where an instance of the first one is, and promotes that."""
+"""Roles: a second unit is placed beside an instance of the first unit, and promotes that instance."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A new agent is a member again long before it has read a thousand annotations; nobody is to notice."""
+"""A restarted agent registers long before it has read a thousand annotations. No unit may be affected."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The checkers are proved by engines that are wrong on purpose: each must be caught by its name."""
+"""Tests the checkers with mutated engines: each mutation must violate the expected invariant."""
 
 from collections.abc import Callable
 

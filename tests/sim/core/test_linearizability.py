@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The checker against a twin that tries every order, against stored histories, and against the clock."""
+"""The linearizability checker: against a brute-force reference, on stored histories, and its cost."""
 
 import io
 import time

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""A failing fuzz run is shrunk to a short one that still fails, in both simulators, with broken engines."""
+"""Both simulators shrink a failing fuzz run to a short run that still fails. The tests use mutations."""
 
 import re
 

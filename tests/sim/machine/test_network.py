@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.sim.machine.network and synod.sim.machine.disk: what is lost, and what is not."""
+"""synod.sim.machine.network and synod.sim.machine.disk: which messages and writes a fault loses."""
 
 from synod.base.ids import Index, NodeName, Term
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC

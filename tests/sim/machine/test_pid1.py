@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""synod.sim.machine.pid1 against what plain systemd was measured to do, and against the man pages."""
+"""synod.sim.machine.pid1 behaves as real systemd was observed to behave, and as its man pages specify."""
 
 import pytest
 

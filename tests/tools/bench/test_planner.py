@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The clusters of the planner benchmark: both sides get the same facts."""
+"""The clusters of the planner benchmark: Synod and crm_simulate get the same input."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Wrong calls of a tool end with one line of text, before any node boots."""
+"""A tool reports invalid arguments in one line, before any node boots."""
 
 import os
 import subprocess

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The copy that mypyc compiles: its dataclasses are as those of Python; without a compiler there is none."""
+"""The copy that mypyc compiles: its dataclasses behave like Python's, and building it needs a compiler."""
 
 import os
 import pkgutil

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""make soak: every seed is played once, and the first failure is told with the command that repeats it."""
+"""``make soak`` runs every seed once, and reports the first failure with the command that replays it."""
 
 import io
 import os

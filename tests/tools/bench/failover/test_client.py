@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The packets of the client outside (RFC 792)."""
+"""The ICMP echo packets of bench-failover's client (RFC 792)."""
 
 import struct
 

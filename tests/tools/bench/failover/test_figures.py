@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Medians, maxima, ratios, the table and the last line."""
+"""The figures of bench-failover: medians, maxima, ratios, the table and the last line."""
 
 import json
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""When a process is killed, between two looks of a monitor, and how long a start took."""
+"""When bench-failover kills a process within the monitor interval, and how it measures a start."""
 
 from types import SimpleNamespace
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""bench-log's member is assembled from parts of the agent: it still commits entries when they change."""
+"""bench-log's member still commits entries. It is built from parts of the agent, which may change."""
 
 import os
 from types import SimpleNamespace

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The benchmark's client for etcd: what it sends, and how it takes success and failure."""
+"""The benchmark's client for etcd: its requests, and how it distinguishes success from failure."""
 
 import asyncio
 

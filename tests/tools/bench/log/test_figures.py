@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The figures of bench-log: ratios as the issue wants them, and nothing that looks good for being absent."""
+"""The figures of bench-log: the ratios of the medians, and that a missing figure never looks good."""
 
 import json
 from collections import Counter

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the record of the fault runs says."""
+"""The record of ``make faults``: which runs count as good, the table, and the last line."""
 
 import json
 from dataclasses import replace

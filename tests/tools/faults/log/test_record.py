@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is read from histories of clients, and what the record of the runs says."""
+"""The histories and the record of ``make faults-log``: the violations, the table, and the last line."""
 
 import json
 from dataclasses import replace

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What the matrix of phases and faults asks for, and what it calls wrong."""
+"""The expected outcomes in the matrix of phases and faults, and the violations that its checks report."""
 
 import json
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""``make faults-crowd`` notices each thing that it is there for."""
+"""The checks of ``make faults-crowd`` detect each kind of violation."""
 
 import pytest
 

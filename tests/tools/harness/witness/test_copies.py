@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""Two copies at once: seen when they are there, and only then."""
+"""Overlapping instances of a unit are detected, and instances that do not overlap are not reported."""
 
 from itertools import pairwise
 

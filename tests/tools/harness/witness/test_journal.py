@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is read from the journals of nodes."""
+"""Reading unit events from the journals of nodes."""
 
 import json
 from pathlib import Path

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What is read of a client that is still writing."""
+"""Reading the output of a client that is still writing: an incomplete line is left for later."""
 
 from pathlib import Path
 

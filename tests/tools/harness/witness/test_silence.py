@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""What a client went without."""
+"""Measuring how long a client received no reply."""
 
 import pytest
 
