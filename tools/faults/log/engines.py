@@ -12,7 +12,7 @@ from faults.log.members import Members
 from harness.cluster import NODES
 
 _SERVER: Final = Path("/usr/bin/etcd")
-_FAILED: Final = b"The log cannot be written"
+_FAILED: Final = b"Failed to write the log"
 """What a member of the embedded log says when its disk has failed."""
 
 
