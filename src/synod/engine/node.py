@@ -1,22 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """The node: a state machine without I/O, which both the agent and the simulator drive.
 
-A *step* handles one event. It then repeats *rounds* until no work is left. Each round performs the first
-of these tasks that has pending work:
+A *step* handles one event. It then repeats *rounds* until no work is left. Each round performs the first of
+these tasks that has pending work:
 
 1. Pass the queued events to the log, and apply the entries that the log has committed.
 2. Reconcile the queued units: compare each unit with its grants, its desired state and its providers, and
    start or stop it accordingly.
-3. Reply to waiting clients, update the watchdog and, on the leader, check the other nodes and plan.
+3. Reply to waiting clients and update the watchdog. On the leader, also check the other nodes for failures,
+   and *plan*: propose the grants to make and to revoke.
 
-An event that affects only the log, such as a heartbeat, skips these rounds.
+An event that only the log handles, such as a heartbeat, skips these rounds if the log does nothing but send
+messages and no timer of a component has expired.
 
 Invariants:
 
-- Actions on a unit depend only on the applied log and on the readiness that agents report. Every step ends
-  by reconciling the units that it affected.
-- The node does not know which backend keeps its log. It proposes commands, and applies the committed entries
-  in order.
+- The node decides about a unit from the applied log, the readiness that agents report, its lease and the
+  unit's state in PID 1. An entry that is not applied yet grants nothing. Every step ends by reconciling the
+  units that it affected.
+- The node does not know which backend (Raft or etcd) keeps its log. It proposes commands, and applies the
+  committed entries in order.
 - Each agent *registers* when it starts: it proposes an entry that lists its node as online. Until that entry
   is applied, the entries are a *replay* of the past, and the node does not act on them.
 """
@@ -83,12 +86,12 @@ class Node:
     ) -> None:
         """Create a node. ``log_core`` must not have handled any event yet.
 
-        ``boot`` identifies the node's incarnation. ``agent`` identifies this agent process, and increases
-        with every start of the agent.
+        ``boot`` identifies the node's *incarnation*, which lasts until the node reboots or returns after it
+        was fenced. ``agent`` identifies this agent process, and increases with every start of the agent.
 
         Four arguments hold the files that an earlier agent of this boot left in /run/synod: ``gates`` (the
-        grant files, with their epochs), ``up_files`` (the providers that were up), ``stops`` (the stop
-        marks) and ``saved_states``.
+        grant files, with their epochs), ``up_files`` (the providers that were up), ``stops`` (the units for
+        which it had requested a stop job) and ``saved_states`` (see context/saved_state.py).
 
         The log is not compacted before it has grown by ``growth_bytes_min`` bytes.
         """
@@ -247,7 +250,8 @@ class Node:
                 self.view.jobs.refreshed(refresh_id)
             case events.JobDone(job=job, result=result, unit=unit):
                 self._observe(unit)
-                # These two components watch all jobs. They query the tracker, so it forgets the job last.
+                # The job tracker must forget the job last, because the next two checks query it for the
+                # job's type.
                 components.stop_failures.job_done(job, result, unit)
                 if self.view.jobs.is_automatic_start(job):
                     components.start_requests.stale_awaits.start_ended(unit.unit)
@@ -308,9 +312,11 @@ class Node:
         was_stopping = self.view.observed(unit.unit).job == "stop"
         self.view.set_observed(unit)
         is_over = self.view.jobs.unmark_if_stop_ended(unit) and was_stopping and unit.is_up
-        # While the unit's hold is still stopping, the job was cancelled and has not failed.
+        # If the unit's hold is still stopping, the unit's stop job was canceled before it could run. That is
+        # not a failed stop.
         if is_over and self.view.observed(hold_of(unit.unit)).active != "deactivating":
-            # An earlier agent requested this stop job, so this agent gets no result for it.
+            # The unit has survived its stop job. An earlier agent requested that job, so this agent gets no
+            # JobDone event for it.
             self._components.stop_failures.survived_stop(unit.unit)
             self._components.per_node.reopen_request(unit.unit)
         self._components.reporter.unit_seen(unit.unit)
@@ -363,7 +369,7 @@ class Node:
         components.pending_starts.reconcile(around)
         if self.view.is_current:
             for unit in touched:
-                # This comes first, while the controller still has the grant under which the unit ran.
+                # Check for an exit before the controller can release the grant under which the unit ran.
                 components.exit_reporter.reconcile(unit)
             for unit in around:
                 components.controllers.reconcile(unit)
@@ -454,7 +460,8 @@ class Node:
     def leader_changed(self, leader: NodeName | None, *, is_leading: bool, confirmed_at: Usec) -> None:
         """Start or stop the leader's tasks, and send pending requests to the new leader.
 
-        A closed log has no leader. The leader of the next log counts leases from the beginning of that log.
+        A log that ``synodctl log migrate`` has closed has no leader. The leader of the next log counts
+        leases from the beginning of that log.
         """
         if self.state.successor:
             leader, is_leading = None, False

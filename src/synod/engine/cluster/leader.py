@@ -30,7 +30,7 @@ UNNEEDED_USEC: Final = Usec(5 * USEC_PER_SEC)
 TimedCommand = ForgetFailures | GiveUpWaiting | SetDesired
 """A command that the leader proposes after a timeout. It has no effect if its condition has changed."""
 CHECK_USEC: Final = Usec(250 * USEC_PER_MSEC)
-"""The interval between checks of the membership and the timeouts, while any is pending. None is urgent."""
+"""The interval between checks of the membership and the timeouts while any is pending. They can wait."""
 VOTERS_AUTOMATIC_MAX: Final = 5
 """The most voters that are chosen automatically: two may be lost, and commits stay fast."""
 CATCH_UP_ENTRIES: Final = 64

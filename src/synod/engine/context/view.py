@@ -185,7 +185,7 @@ class NodeView:
         """Publish the per-node units with Conflicts= whose end is reported but not yet committed."""
         self.releasing_claims = units
 
-    # Owned by units/gates.py, units/per_node.py and jobs/cancel.py, in this order
+    # The next three methods belong to units/gates.py, units/per_node.py and jobs/cancel.py, respectively
 
     def share_open_gates(self, gates: Mapping[UnitName, Epoch]) -> None:
         """Publish the units whose gate is open, each with the epoch of its grant."""
@@ -217,7 +217,10 @@ class NodeView:
 
     @property
     def is_current(self) -> bool:
-        """Whether the replay is over and the log lists this incarnation, so that its grants are valid."""
+        """Whether the replay is over and the log lists this incarnation as online or leaving.
+
+        Only then are this node's grants valid. Other modules call the state *current* in that case.
+        """
         row = self.state.nodes.get(self.me)
         return (
             self.is_registered
@@ -311,7 +314,9 @@ class NodeView:
     def must_stop_for_lease(self, unit: UnitName) -> bool:
         """Whether the unit must stop because the lease is expiring.
 
-        That is the case if other nodes may take the unit over, or if it has OnQuorumLoss=stop.
+        That is the case if other nodes may take over this node's exclusive units, or if the unit has
+        OnQuorumLoss=stop. The first case does not check the unit, so the result is then also true for a
+        per-node unit, which the lease does not stop.
         """
         if self.lease_state is not LeaseState.EXPIRING:
             return self.lease_state is LeaseState.EXPIRING_MUST_STOP

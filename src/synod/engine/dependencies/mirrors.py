@@ -4,18 +4,19 @@
 PID 1 can order a job only against local units, so a dependent's drop-in names a target instead of the
 provider. There are two targets, because a provider's crash stops only its BindsTo= dependents:
 
-- The mirror, ``synod-mirror@``, stops when the provider is stopped, or when no running local unit needs it.
-  After a crash of the provider it stays up for a Requires= dependent, which keeps running as it would on a
-  single node.
-- The bound target, ``synod-bound@``, stops whenever the provider is not up.
+- The mirror, ``synod-mirror@``, stops when the provider gets a stop or restart job, or when no running local
+  unit needs it. After a crash of the provider it stays up for a Requires= dependent, which keeps running as
+  it would on a single node.
+- The bound target, ``synod-bound@``, stops whenever the provider is not up, and so also after a crash.
 
 Either target may stay up for a start that waits at its gate, because stopping the target would cancel that
-start. Requires= of an exclusive unit uses neither target: the gate waits for the provider, and the stop
-barrier stops the unit.
+start. If the dependent is an exclusive unit, its Requires= uses neither target: the dependent's gate waits
+for the provider, and the provider's stop barrier stops the dependent.
 
-Starting a target pulls in an await, which waits until the provider is up. While the provider is up, its *up
-file* in /run/synod makes PID 1 skip the await. In this module, the *users* of a provider are the local units
-whose annotations name it.
+Starting a target pulls in an await (``synod-await@``), which waits until the provider is up. While the
+provider is up, the agent keeps an *up file* for it in /run/synod/up, and a start condition on that file
+makes PID 1 skip the await. In this module, the *users* of a provider are not people, but the local units
+that pull it in or are bound to it.
 """
 
 from collections.abc import Container, Mapping
@@ -55,7 +56,10 @@ class Mirrors:
         """The number of unfinished jobs for the targets of each provider."""
         self._idle_since: dict[UnitName, Usec] = {}
         self._stopped_users: dict[UnitName, dict[UnitName, None]] = {}
-        """For each provider that is down with its bound target, the users observed down since then."""
+        """For each provider that is down and whose bound target has stopped: the users that were down since.
+
+        Only users without BindsTo= are listed. If such a user starts again, it is not stopped a second time.
+        """
         self.awaited: Mapping[UnitName, int] = {}
         """The number of waiting awaits for each provider."""
 
@@ -266,7 +270,8 @@ class Mirrors:
     def _has_mirror(self, unit: UnitName, provider: UnitName) -> bool:
         """Whether the agent starts the provider's mirror for this user.
 
-        A mirror that is already up stays up for any user, because the user's unit file may be older.
+        A mirror that is already up stays up for every user, even if this is false: the user may still depend
+        on the mirror through an older version of its unit file.
         """
         return provider in self._view.specs[unit].awaited or self._binds(unit, provider)
 
@@ -302,7 +307,7 @@ class Mirrors:
         stop job that is still running.
         """
         if verb == "stop" and unit == bound_of(provider) and done.result != "unknown":
-            # This also applies if the next start of a dependent has canceled the job.
+            # Forget the saved epoch, even if the next start of a dependent has canceled the stop job.
             self._saved.save(provider, NO_BOUND_TARGET)
         self._busy[provider] -= 1
         if not self._busy[provider]:

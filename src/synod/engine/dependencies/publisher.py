@@ -2,8 +2,8 @@
 """Decides which local units this node exports, that is, announces to its peers as up (docs/safety.md, 5.3).
 
 A unit is exported while both the unit and its hold are up, until its stop barrier begins. The hold is
-required because PID 1 would stop a unit without a hold without calling the agent, and so without waiting for
-the dependents on other nodes. readiness.py stores the exports and sends them.
+required because only an active hold calls the agent before the unit stops. Otherwise PID 1 would stop the
+unit while its dependents on other nodes still run. readiness.py stores the exports and sends them.
 """
 
 from synod.base.ids import UnitName

@@ -363,7 +363,10 @@ class StartCheck:
         )
 
     def blocker(self, unit: UnitName) -> CheckResult | None:
-        """Return the result for a provider or ordering that blocks a start of a running unit, or None."""
+        """Return the result for a provider or ordering that blocks a start of the unit, or None.
+
+        Unlike evaluate(), this also checks a unit that is already up.
+        """
         return self._providers(unit, ())
 
     def _precondition(self, unit: UnitName) -> CheckResult | None:

@@ -1,22 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Stop barriers: a provider stops only after its dependents on all nodes (docs/safety.md, 5.3 to 5.5).
 
-1. PID 1 stops the provider's hold before the provider. The hold calls the agent and waits.
-2. The agent *raises* the barrier: it withdraws the provider's export, and sends ``Barrier`` to every node
-   that may run a dependent, including its own node.
-3. Each of those nodes *serves* the barrier: it stops the provider's targets and the dependents, and replies
-   with ``BarrierDone`` when no dependent runs.
+1. PID 1 stops the provider's hold (synod-hold@) before the provider. The hold calls the agent and waits.
+2. The agent *raises* the barrier: it withdraws the provider's *export*, its announcement to the peers that
+   the provider is up. It sends ``Barrier`` to every node that may run a dependent, including its own node.
+3. Each of those nodes *serves* the barrier: it stops the dependents, and the local targets that represent
+   the provider (mirrors.py). It replies with ``BarrierDone`` when they are down. A dependent keeps running
+   if it has an *alternative*: enough other instances of the provider, or another unit of its RequiresAny=.
 4. When all nodes have replied, the barrier is *answered*: the agent replies to the hold, and PID 1 stops the
    provider.
 5. The barrier is *lowered* when the provider is down, or up again.
 
-The dependents are taken from the adopted annotations. Each gets its own stop job, because PID 1 no longer
-knows the dependencies of a unit that was masked or whose annotation has changed. The barrier waits for an
-unreachable node until the log records that no dependent runs there; a missing reply proves nothing.
+The dependents are taken from the annotations that the cluster has adopted, not from the local unit files.
+Each gets its own stop job, because PID 1 no longer knows the dependencies of a unit that was masked or whose
+annotation has changed. The barrier waits for an unreachable node until the log records that no dependent
+runs there; a missing reply proves nothing.
 
-A unit that is PartOf= the provider stops in the same way, unless the provider is ordered after it. Such a
-unit stops after the provider: the log propagates a stop to it (model/transaction.py), and this module
-propagates only a restart.
+A unit that is PartOf= the provider normally stops like a dependent, before the provider. But if the provider
+itself needs that unit or is ordered after it, the unit stops after the provider, and its stop is called
+*deferred*. The log propagates a stop to such a unit (model/transaction.py), and this module propagates only
+a restart.
 """
 
 from collections.abc import Mapping
@@ -150,8 +153,9 @@ class StopBarriers:
     def raise_(self, unit: UnitName, client: int, *, is_restart: bool = False) -> None:
         """Raise the barrier of a local unit, and withdraw its export. ``client`` receives the reply.
 
-        The observed state of the hold is at least as recent as the hold's request (see ``HoldRequest``). So
-        if the hold is observed to be up from now on, it has been started again.
+        The agent has already observed that the hold is stopping, or a later state (see ``HoldRequest``). So
+        if the hold is observed to be up from now on, it has been started again, and publisher.py may lower
+        the answered barrier.
         """
         known = self._raised.get(unit)
         if known is not None:
@@ -167,11 +171,12 @@ class StopBarriers:
         self._send_requests(self._raised[unit])
 
     def is_clear(self, unit: UnitName) -> bool:
-        """Whether a unit may get a stop job now. If no hold would raise its barrier, raise the barrier here.
+        """Whether the agent may request a stop job for a unit now. May raise the unit's barrier.
 
-        The job is allowed if the hold is up or the dependents are already down. A unit has no hold if its
-        gate closed before its start finished. The stop of a unit that has lost its annotation no longer
-        waits for its hold.
+        If the unit's hold is up, the job is allowed, because the hold will have the barrier raised.
+        Otherwise this method raises the barrier, and the job is allowed once the barrier is answered. That
+        is necessary in two cases. If the gate closed before the unit's start finished, PID 1 has skipped the
+        hold. If the unit has lost its annotation, its stop no longer waits for the hold.
         """
         is_forgotten = self._view.are_units_read and unit not in self._view.specs
         if self._view.observed(hold_of(unit)).is_up and not is_forgotten:
@@ -262,7 +267,7 @@ class StopBarriers:
         return is_cause or (unit, name) in self._restarts.values()
 
     def resend_to(self, peer: NodeName) -> None:
-        """Resend the unanswered barriers to a peer that has just announced itself."""
+        """Resend the unanswered barriers to a peer whose ``Announce`` has just arrived on a new route."""
         for raised in self._raised.values():
             if not raised.is_answered and peer in self._missing(raised):
                 self._view.outbox.send(peer, _message_of(raised))
@@ -281,8 +286,8 @@ class StopBarriers:
         if raised.is_answered or raised.missing:
             return
         if self._remaining(raised.unit):
-            # The alternative provider has gone down since this node replied, and Mirrors does not act during
-            # a barrier. So serve the barrier again.
+            # A local dependent kept running because it had an alternative, which has gone down since this
+            # node replied. Mirrors does not stop the dependent during a barrier, so serve the barrier again.
             raised.done.pop(self._view.me, None)
             self._send_requests(raised)
         else:
@@ -428,7 +433,7 @@ class StopBarriers:
             )
             is_ours = (
                 name in propagated or self._view.is_shutting_down
-            )  # the controller is idle in a shutdown
+            )  # during a shutdown, the controller requests no stop jobs
             needs_stop = is_ours and not is_stopping and not has_job and name not in self._view.stop_failed
             if needs_stop and not observed.is_unclear and self._may_stop(name):
                 self.note_stopped_by(name, served.unit)

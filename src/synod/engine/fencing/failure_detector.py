@@ -5,24 +5,30 @@ Declaring a node lost proves nothing, and only ends the renewal of its lease. It
 proof (docs/safety.md, sections 1 and 2): a fence device has confirmed that the node is off, or the node has
 a watchdog and its lease has expired.
 
-A node is lost when:
+A *stream* is the TLS connection between two agents. In this module, a *reset* is any end of a stream other
+than a heartbeat timeout; it is not a reset of the machine. The leader declares a node lost in three cases:
 
-- its stream had a heartbeat timeout, and no other peer is connected to it;
-- its stream was reset and is not back after RESET_USEC. A reset shows that the machine is alive, and its
-  agent is probably restarting;
-- it has a watchdog and its lease has expired, even if peers are connected to it: its units have stopped.
-  Before that happens, a leader that cannot reach the node transfers the leadership to a voter that can.
+1. The leader's stream to the node had a heartbeat timeout.
+2. That stream was reset and is not back after RESET_USEC. A reset shows that the machine is alive, and its
+   agent is probably restarting.
+3. The node has a watchdog and its lease has expired. Its exclusive units have then stopped, even if peers
+   are still connected to it. To avoid this case, a leader that cannot reach a node transfers the leadership
+   to a voter that can.
 
-The first two conclusions are postponed:
+In the first two cases, the leader waits:
 
 - while a peer is connected to the node;
-- for the length of a lease after the end of the stream, if the node has answered a gossip probe, unless
-  gossip suspects it again;
-- while the leader's own link is down, and shortly after that or after the leader was stalled;
-- until a majority of the voters has confirmed the leader since the end of the stream. With an external log
-  no node votes, so a leader that reaches less than half of the other nodes first offers the leadership to
-  the nodes that it cannot reach;
+- for the length of a lease after the end of the stream, if the node has answered a gossip probe since then
+  and gossip has not suspected it afterwards;
+- while the leader's own network link is down, and for a short time after the link came up or the leader's
+  process was stalled;
+- until a majority of the voters has confirmed the leader since the end of the stream, because the leader
+  itself may be isolated;
 - for RESET_USEC after the leader, having had no stream at all, got its first stream back.
+
+If etcd keeps the log, no node votes, so a majority cannot show that the leader is not isolated. A leader
+that reaches less than half of the other nodes therefore first *offers* the leadership, through etcd, to the
+nodes that it cannot reach. Such a node becomes the leader only if it is alive.
 """
 
 from collections.abc import Callable
@@ -213,8 +219,9 @@ class FailureDetector:
         if not reason or name in self._proposed or (self._reaches_few and self._offer(name)):
             return
         self._view.outbox.report(MessageId.NODE_LOST, PRIORITY_WARNING, f"'{name}' is lost: {reason}.")
-        # A withdrawn proposal may still be in the log. Without `since`, a second entry would invalidate the
-        # proofs of fencing that refer to the first.
+        # An earlier proposal that was withdrawn may still be committed. `since` makes the log refuse this
+        # entry in that case. A second entry would change NodeRow.since, and the log would then refuse a
+        # Fenced entry that refers to the first.
         command = SetNode(node=name, state=NodeState.LOST, since=row.since)
         self._proposed[name] = self._proposals.put(command, lambda _: self._proposed.pop(name, None))
 
@@ -247,13 +254,15 @@ class FailureDetector:
         if self._is_connected_to_others(name) and self._is_only_out_of_reach(name):
             self._transfer_leadership(name)
         if self._has_voters() and self._lease.last_round_at < self._loss(name).since:
-            return ""  # this node may be isolated; the entry would be committed after the partition heals
+            # This leader may be isolated. Its proposal would be committed only after the partition has
+            # healed, when the node is reachable again.
+            return ""
         if self._loss(name).since < self._alone_until and self._view.now < self._alone_until + RESET_USEC:
             return ""  # the whole network may have been down, and streams come back one after the other
         return self.loss_reason(name)
 
     def _is_only_out_of_reach(self, name: NodeName) -> bool:
-        """Whether the peers that report a connection to a node have had time to notice its death.
+        """Whether the peers that report a connection to a node would have noticed by now if it were dead.
 
         If so, the node is alive and only this node cannot reach it. A needless transfer of the leadership
         would delay the takeover, because a new leader counts the leases again.
@@ -303,9 +312,9 @@ class FailureDetector:
         return not node.has_watchdog and self._blocks_a_start(name)
 
     def _blocks_a_start(self, name: NodeName) -> bool:
-        """Whether a wanted unit conflicts with a per-node unit that may still run on the node.
+        """Whether a unit that should run conflicts with a per-node unit that may still run on the node.
 
-        No lease stops a per-node unit, but a fence device does.
+        The expiry of a lease does not stop a per-node unit, but a fence device does.
         """
         for unit, others in self._view.state.edges.conflicts.items():
             row = self._view.row(unit)

@@ -1,31 +1,35 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
-"""The node lease: the time in which no other node takes over this node's exclusive units.
+"""The node lease: the time for which a node is sure that no other node takes over its exclusive units.
 
-The rules are in docs/safety.md, section 3.
+Each node is the *holder* of a single lease, which covers all its grants. The rules are in docs/safety.md,
+section 3.
 
-Holder. Each node regularly sends a LeaseRequest to the leader. The leader replies only after a majority has
-confirmed its leadership in a round that began after the request arrived (Raft's ReadIndex). The holder
-counts the age of its lease from the time at which it *sent* the request. So network delays can only make the
-lease look older, and clocks need not agree: they only have to run at nearly the same rate.
+Holder. Each node regularly sends a LeaseRequest to the leader. The leader replies only after a *confirmation
+round* that began after the request arrived: a majority confirms that it is still the leader (Raft's
+ReadIndex). The holder counts the age of its lease from the time at which it *sent* the request. So network
+delays can only make the lease look older, and clocks need not agree: they only have to run at nearly the
+same rate.
 
 With the default timing, these things happen at these ages:
 
 - 0.5 s: the holder sends its next request.
-- 2 s (``stop_at``): the lease is no longer *fresh*. LeaseState determines which units have to stop.
-- 4.75 s (``lease`` minus ``spare``): the watchdog resets the machine.
-- 5.55 s (``takeover``), by the leader's clock: the leader may declare the node fenced.
+- 2 s (``stop_at``, the *stop age*): the lease is no longer *fresh*. context/lease_state.py lists the units
+  that have to stop.
+- 4.75 s (``lease`` minus ``spare``): the watchdog resets the machine, if it is still armed.
+- 5.55 s (``takeover``), by the leader's clock: the leader may declare a node with a watchdog *fenced*, so
+  that other nodes get its grants.
 
-Leader. A node's lease cannot be younger than the leader's last reply to that node. A new leader counts every
-lease from the last time at which one of its voters confirmed an earlier leader. No earlier leader had a
-majority after that time, so no later request can have renewed a lease.
+Leader. The leader counts a node's lease from its last reply to that node. The holder counts from an earlier
+time, so the lease expires for the holder first. A new leader has sent no replies yet. It counts every lease
+from the last time at which a majority can have confirmed an earlier leader, which the log supplies as
+``confirmed_at``. No earlier leader can have renewed a lease for a request that was sent after that time.
 
-The log records the length of each node's lease (LeaseSec=). An entry that lengthens a lease is treated as a
-change of the node's state, and so invalidates every proof of fencing that was computed with the shorter
-lease.
+The log records the length of each node's lease (LeaseSec=). An entry that lengthens a lease also changes
+``NodeRow.since``. The log then refuses a ``Fenced`` entry that relies on the expiry of the shorter lease.
 
 A confirmation round costs a message to every node and back. To let all leases share one round, each reply
-directs the holder to send its next request just before the leader renews its own lease. That never delays a
-request.
+directs the holder to send its next request just before the leader renews its own lease. That can only make
+the holder send the request earlier, never later.
 """
 
 from collections.abc import Callable
@@ -61,7 +65,7 @@ class LeaseTiming:
     asked: Usec = LEASE_USEC
     """The length that this node requests when it registers (LeaseSec=)."""
     renew: Usec = RENEW_USEC
-    """The interval between two requests. Three requests may be lost before a unit stops."""
+    """The interval between two requests. A default lease reaches the stop age after four intervals."""
     spare: Usec = SPARE_USEC
     """How long before the lease's expiry the watchdog is set to fire: PID 1 may read a ping late."""
     stop_percent: int = 40
@@ -219,7 +223,8 @@ class Lease:
     def tick(self) -> None:
         """Send a renewal request if it is due."""
         if self._renew_at is not None and self._renew_at <= self._view.now:
-            # The leader renews slightly early, so that its confirmation round replaces the next heartbeat.
+            # The leader renews slightly early. The messages of its confirmation round then also serve as the
+            # log's next heartbeat.
             ahead = AHEAD_USEC if self._counted_from is not None else 0
             self._renew_at = Usec(self._view.now + self.usual.renew - ahead)
             self._send_request()
@@ -268,7 +273,7 @@ class Lease:
         self._confirming = [request for request in self._confirming if request[0] != peer]
 
     def registered(self, node: NodeName) -> None:
-        """Count the lease of a node that came online from now, so that it has time for its first request."""
+        """Treat a node's registration as a renewal, so that the node has time to send its first request."""
         if self._counted_from is not None:
             self._replied_at[node] = self._view.now
 

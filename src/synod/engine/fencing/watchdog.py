@@ -1,20 +1,25 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Self-fencing: arms the watchdog, and decides whether exclusive units may run (docs/safety.md, section 3).
 
-The watchdog is a service with WatchdogSec= and FailureAction=reboot-immediate. The agent pings it after each
-lease renewal, and PID 1 resets the machine before the lease expires if the pings stop. That needs no help
-from the agent, which may be dead, hung or partitioned. A node *announces* its watchdog in the log. From then
-on the other nodes accept the expiry of its lease as proof that it runs no exclusive unit.
+The watchdog is a service with WatchdogSec= and FailureAction=reboot-immediate, not a hardware watchdog. To
+*arm* it is to start that service, and to *disarm* it is to stop it. The agent pings it after each lease
+renewal, and PID 1 resets the machine before the lease expires if the pings stop. That needs no help from the
+agent, which may be dead, hung or partitioned.
+
+A node *announces* its watchdog in the log (``NodeRow.has_watchdog``). The announcement does not mean that
+the watchdog is armed now, but that the node arms it before an exclusive unit starts. From then on the other
+nodes accept the expiry of the node's lease as proof that it runs no exclusive unit.
 
 A watchdog that has just been armed runs for its full timeout, however old the lease is, so it could fire
 after the lease has expired. It *covers* the lease only after a renewal that was requested since the arming.
 
 Invariants:
 
-1. The gate of an exclusive unit opens only while the lease is fresh and the watchdog covers it. The watchdog
-   is not required if another node has a fence device for this node and no watchdog is announced.
+1. The gate of an exclusive unit opens only while the lease is fresh (see lease.py) and, if the watchdog is
+   *required*, while the watchdog covers the lease. The watchdog is required unless another node has a fence
+   device for this node and no watchdog is announced.
 2. A required watchdog is disarmed only when no exclusive unit can be running here, or after the log has
-   recorded that this node is leaving or unmanaged.
+   recorded that this node is leaving or unmanaged (cluster/departure.py).
 3. A node that must fence itself (stop_failure.py) keeps the watchdog armed and stops renewing its lease.
 4. A fenced node returns as a new incarnation, and only after it has observed that no exclusive unit of the
    old incarnation is running.
@@ -156,10 +161,11 @@ class WatchdogControl:
         is_fresh, may_run_any = self._lease.is_fresh, self._units.may_run_any
         if self._has_lease_file and not is_fresh:
             self._report_lease_lost()
-        # Until the units are read, an exclusive unit may be running without this agent knowing of it.
+        # Until this agent has read its units from PID 1, an exclusive unit may be running without the agent
+        # knowing of it.
         if view.are_units_read or not self._needs_lease:
             self._reconcile_watchdog(may_run_any=may_run_any)
-        # The file is a start condition of every exclusive unit, so its removal also blocks Restart=.
+        # The lease file is a start condition of every exclusive unit, so its removal also blocks Restart=.
         if is_fresh != self._has_lease_file:
             self._has_lease_file = is_fresh
             view.outbox.put(WriteLease() if is_fresh else RemoveLease())
@@ -202,7 +208,7 @@ class WatchdogControl:
 
     @property
     def _needs_watchdog(self) -> bool:
-        """Whether the watchdog is announced, is being announced, or is not replaced by a fence device."""
+        """Whether the watchdog is required (invariant 1). A proposed announcement requires it too."""
         view = self._view
         return self._is_announced or view.is_announcing_watchdog or not view.is_fenceable
 
@@ -233,7 +239,7 @@ class WatchdogControl:
             view.outbox.enqueue([unit for unit, spec in view.specs.items() if spec.stops_without_quorum])
         if LeaseState.EXPIRING_MUST_STOP in (before, state):
             view.outbox.enqueue([*view.specs, *view.state.rows])
-        elif LeaseState.VALID in (before, state):  # the first start and a failover may wait for this
+        elif LeaseState.VALID in (before, state):  # a granted unit may wait for a valid lease
             view.outbox.enqueue(self._units.granted())
 
     def _lease_input(self, state: LeaseState) -> LeaseInput | None:

@@ -4,7 +4,8 @@
 PID 1 does not pass jobs to the agent. Instead, helper units call the agent and wait for its reply: a *gate*
 before a unit starts, an *await* for a provider, and a *hold* before a unit stops. This package decides
 whether such a call comes from a user, and so changes the desired state, or is a side effect of the cluster's
-own actions. Start reading at start.py, then stop.py.
+own actions. A *user* need not be a person: a start by a timer or a socket is a user's start too. Start
+reading at start.py, then stop.py.
 
 - start.py handles gates, awaits, and ``synodctl start`` and ``stop``. request_state.py and waiters.py store
   these requests, desired_state.py proposes their log entries, and wait.py implements ``--wait``.

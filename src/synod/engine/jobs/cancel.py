@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Handles start jobs that are canceled after their gate has made its request.
 
-PID 1 does not stop a gate when the start job that pulled it in is canceled. So the agent watches the job,
-and ``Cancellations`` reverts the start request in the log if a user has canceled it.
+PID 1 does not stop the gate service when the start job that pulled it in is canceled, so the gate keeps
+waiting and reports nothing. The agent therefore watches the job. If a user has canceled it,
+``Cancellations`` *reverts* the start request: it proposes the desired state stopped.
 
-``LingeringGates`` delays the reply to a gate whose job is gone, because of a race. PID 1 attaches a new
-start job to a gate that is still running. If that gate already has its reply, the agent never receives a
-request for the new start: PID 1 skips the unit, and systemctl reports success. The race cannot be excluded,
-but it is most likely right after the cancellation, when a script runs its next command. So the gate gets no
-reply at that moment.
+``LingeringGates`` delays the reply to a gate whose start job is gone, because of a race. If the unit gets a
+new start job while the gate service is still starting, PID 1 lets the new job wait for that same run of the
+gate. If the agent has already replied, the gate exits without a request for the new start: PID 1 skips the
+unit, and systemctl reports success. The race cannot be excluded, but it is most likely right after the
+cancellation, when a script runs its next command. So the agent withholds its reply for LINGER_USEC, and
+treats a start job that appears in that time as a new request of the same gate.
 """
 
 from collections.abc import Callable, Container
@@ -33,7 +35,8 @@ NO_START: Final = ("", "stop")
 LINGER_USEC: Final = Usec(350 * USEC_PER_MSEC)
 """How long the reply to a gate without a start job is delayed.
 
-This is longer than a script needs for its next command, and is not a duration that scripts commonly sleep.
+This is longer than a script needs for its next command. It is not a round value, because a script that
+sleeps for exactly this time would run into the race.
 """
 
 
@@ -53,7 +56,10 @@ class Cancellations:
         self._passed: dict[UnitName, PendingGate] = {}
         """The requests of starts that have passed their gates and have yet to begin."""
         self._dropped: dict[UnitName, bool] = {}
-        """Starts whose job was dropped after they had passed the gate, and whether it was open then."""
+        """Units whose start job was dropped after it had passed the gate.
+
+        The value is whether the gate was open at that time, so that the unit may have begun to start.
+        """
         exclusive.defer_starts_of(self._followed)
         exclusive.defer_starts_of(self._dropped)
         view.share_past_gate(self._passed)
@@ -64,7 +70,11 @@ class Cancellations:
         self._settle(gate.unit)
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Record that PID 1 dropped a job. A start that found the gate closed again was not canceled."""
+        """Record that a job was canceled or has timed out. If its start is watched, read the unit again.
+
+        A start that PID 1 skips at a closed gate is not reported here, so it is not taken for a
+        cancellation.
+        """
         if unit in self._passed:
             self._dropped[unit] = self._exclusive.is_open(unit)
         if unit in self._followed or unit in self._passed:
@@ -87,7 +97,8 @@ class Cancellations:
     def _settle(self, unit: UnitName) -> None:
         """Let the controller start the unit again after a dropped job.
 
-        A start that never began looks like a skipped start, so the run is reset.
+        A start that never began is observed as a skipped start. The run is then reset, so that the
+        controller does not take it for an exit.
         """
         if self._dropped.pop(unit, None) is None:
             return
@@ -133,8 +144,9 @@ class Cancellations:
         """
         view, seen = self._view, self._view.observed(gate.unit)
         is_committed = gate.state is RequestState.COMMITTED
-        # A request without a log entry has nothing to revert. But keep watching a start that needs a claim:
-        # the claim ends with the start job, and the gate would then never open.
+        # A request without a log entry has nothing to revert. But keep watching a per-node unit with
+        # Conflicts=: its claim (dependencies/conflicts.py) ends with the start job, and the gate would then
+        # never open.
         if is_committed and gate.revision == 0 and not is_contested(view, gate.unit):
             _ignore_job(gate)
             return False
@@ -143,7 +155,9 @@ class Cancellations:
         if not seen.is_gone and gate.job_state not in (JobState.UNSEEN, JobState.QUEUED):
             gate.advance_job(JobInput.UNIT_BUSY)
         if gate.job_state not in (JobState.CANCELED, JobState.CANCEL_DEFERRED):
-            self._follow(gate, is_past=is_past)  # later events cannot be the cause of a cancellation
+            # Once the job is known to be canceled, stop looking for another cause of its end: a later
+            # event cannot be that cause.
+            self._follow(gate, is_past=is_past)
         return seen.is_gone and self._confirm(gate, is_log_ready=is_committed and view.is_current)
 
     def _follow(self, gate: PendingGate, *, is_past: bool) -> None:
@@ -180,9 +194,9 @@ class Cancellations:
     def has_other_cause(self, unit: UnitName, since: Usec = NEVER) -> bool:
         """Whether something other than a user's command may end a start job that existed at ``since``.
 
-        Such causes are a stop by this agent or by a provider, a departure, a replicated state that is not
-        current, and the removal of the annotation. A missing lease is no such cause: the start keeps waiting
-        at its gate.
+        Such causes are a stop by this agent or by a provider, a shutdown, ``synodctl leave``, and the
+        removal of the annotation. The result is also true while ``view.is_current`` is false. A missing
+        lease is no such cause: the start keeps waiting at its gate.
         """
         view = self._view
         is_ours = view.jobs.is_own_stop(unit) or self._start_check.stops_with_provider(unit, since=since)

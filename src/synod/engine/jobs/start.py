@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Handles the requests that wait for a result: those of gates, awaits, and ``synodctl start`` or ``stop``.
 
-The call of a gate or an await is a request to start the unit (docs/safety.md, 6.1). In this module both are
-called *helpers*. A request passes through these steps:
+A start job pulls in the unit's gate (synod-gate@), and an await (synod-await@) for each provider that has a
+mirror. In this module both services are called *helpers*. A helper calls the agent and waits for the reply,
+and its call is a request to start the unit or the provider (docs/safety.md, 6.1). ``synodctl stop`` is
+handled here because it passes through the same steps; stop.py handles stop jobs.
 
-1. handle() accepts it. A helper that calls during the boot, or a gate whose start job is gone, only gets a
-   reply.
-2. If the request comes from a user, desired_state.py proposes the log entries that it needs. A helper that a
-   job of this agent pulled in needs none.
+1. handle() accepts the request. Two kinds of call end at this step with a successful reply: the call of a
+   helper during the boot, and the call of a gate whose start job is gone or will be skipped.
+2. If the request comes from a user, desired_state.py proposes the log entries that it needs. A helper that
+   was pulled in by a job of this agent needs no entry.
 3. Once the entries are committed, reconcile() repeats the start check and sends status texts to the client.
 4. The client gets its reply when the unit may start here, is up on another node or cannot start, or when the
-   request times out.
+   request times out. An await gets its reply when the provider is up on any node, including this node.
 """
 
 from typing import Final, assert_never
@@ -146,7 +148,11 @@ class StartRequests:
                 assert_never(request)
 
     def _is_claim(self, unit: UnitName) -> bool:
-        """Whether this agent is starting a per-node unit that conflicts with another unit."""
+        """Whether this agent is starting a per-node unit that conflicts with another unit.
+
+        Such a start needs a *claim* in the log (dependencies/conflicts.py), so its helpers must wait even
+        during the boot.
+        """
         return is_contested(self._view, unit) and self._view.jobs.is_being_started(unit)
 
     def _enter_helper(self, request: PendingGate | PendingAwait) -> None:
@@ -187,7 +193,8 @@ class StartRequests:
     def _join_own_start(self, request: PendingRequest) -> None:
         """Propose nothing for a start that this agent requested.
 
-        An entry could undo the stop of a provider that a user has just requested.
+        A start entry also starts the unit's providers, so it could undo a stop of a provider that a user has
+        just requested.
         """
         request.advance(RequestInput.NO_ENTRY_NEEDED)
         if is_contested(self._view, request.unit):
@@ -236,7 +243,10 @@ class StartRequests:
         return not any(view.jobs.is_being_started(name) or view.observed(name).job for name in users)
 
     def _reply_at_boot(self, client: int, request: GateRequest | AwaitRequest) -> None:
-        """Reply immediately. PID 1 skips the unit, and the cluster starts it later (docs/safety.md, 4.3)."""
+        """Reply to a helper immediately, because the boot must not wait for the cluster.
+
+        PID 1 then skips the unit, and the cluster starts it later (docs/safety.md, 4.3).
+        """
         if isinstance(request, GateRequest):
             self._per_node.wanted_at_boot(request.unit)
             self._boot.add(request.unit)
@@ -287,7 +297,8 @@ class StartRequests:
             self._resumption.note(request)
 
     def _cancel(self, gate: PendingGate) -> None:
-        if not self.waiters.has_failed_await(gate):  # a failed await is not a user's cancellation
+        # The failure of a required await also ends the start job. That is not a user's cancellation.
+        if not self.waiters.has_failed_await(gate):
             self.cancellations.revert(gate)
         self.waiters.gone(gate.client)
         self._lingering_gates.keep(gate.client, gate.unit, "the start was canceled")
@@ -375,7 +386,8 @@ class StartRequests:
 
     def _wait_or_fail(self, request: PendingAwait, text: str) -> None:
         """Keep an await waiting, or fail it if it would delay a start that does not need the provider."""
-        # After STATUS_USEC the agent has seen the jobs of the units that need the provider.
+        # STATUS_USEC after the await's call, PID 1 has reported the jobs of the local units that need the
+        # provider. Before that, the await may look optional although it is not.
         is_known = request.received_at + STATUS_USEC <= self._view.now
         has_failed = is_known and self._readiness.pending_states(request.unit) == {AUTO_RESTART}
         is_not_starting = request.is_optional and not self._start_check.may_come_up(request.unit)

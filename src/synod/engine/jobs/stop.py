@@ -1,16 +1,20 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Handles the request that a unit's hold makes before the unit stops (docs/safety.md, 6.1, 6.2 and 6.4).
 
-A stop job of an exclusive unit that the cluster did not cause is a user's stop request. The agent commits
-the request, and then raises the unit's stop barrier, which replies to the hold. If the commit takes longer
-than COMMIT_USEC, the unit stops anyway, and the proposal is retried until the log is available. For other
-stop jobs and for restarts, the agent raises the barrier without a commit.
+PID 1 stops the hold (synod-hold@) before its unit. The hold's ExecStop= calls the agent and waits, so the
+unit stops only after the agent has replied. The agent raises the unit's stop barrier, which stops the
+dependents on all nodes and then sends that reply (dependencies/stop_barrier.py).
 
-PID 1 merges a user's stop job and the agent's stop job into a single job, so ``StopOrigin`` determines which
-came first. This matters when the agent was hanging or not running. Before it reads the hold's request, it
-may find its own reason for a stop: its lease has expired, a provider is stopping, or the unit must move.
-None of these caused a stop that had already begun. Without proof of that order, the stop is attributed to
-the cluster.
+A stop job of an exclusive unit that the cluster did not cause is a user's stop request. The agent commits
+that request to the log, as a new desired state, before it raises the barrier. If that takes longer than
+COMMIT_USEC, the unit stops anyway, and the proposal is retried until the log is available. No stop request
+is committed for a stop that the cluster caused, for a stop of a per-node unit, or for a restart.
+
+The agent may have its own reason to stop the same unit: its lease is expiring, a provider is stopping, or
+the unit must move. PID 1 merges the agent's stop job and a user's stop job into a single job, so
+``StopOrigin`` determines which came first. The stop is the user's only if the hold provably began to stop
+before the agent acted; otherwise it is attributed to the cluster. This matters when the agent was hanging or
+not running, because it may then act on its own reason before it reads the hold's request.
 """
 
 from collections.abc import Callable
@@ -40,7 +44,11 @@ from synod.model.state import Change
 from synod.model.unit_state import bound_of, hold_of, mirror_of, subject_of
 
 COMMIT_USEC: Final = Usec(2 * USEC_PER_SEC)
-"""How long a stop waits for its request to be committed, or for the request of a start that replaced it."""
+"""The timeout of three waits.
+
+A hold waits this long for the agent to know the cluster's state, and again for the commit of its stop
+request. A start job that has replaced a user's stop job gets this long to make its request at the gate.
+"""
 
 
 class StopOrigin:
@@ -53,7 +61,7 @@ class StopOrigin:
         """When this agent was last notified that a job of each unit was replaced."""
 
     def job_dropped(self, unit: UnitName) -> None:
-        """Record that a job was dropped.
+        """Record that a job of the unit was canceled, was replaced or has timed out.
 
         A hold that began to stop for a restart keeps stopping when the agent's stop job replaces the
         restart. So the time at which it began no longer shows the origin of the stop.
@@ -118,12 +126,18 @@ class StopRequests:
         self._restart_deps = restart_deps
         self._origin = StopOrigin(view, barriers.mirror_stops)
         self._committed = dict.fromkeys(map(hold_of, saved.committed_holds))
-        """Waiting holds whose stop request is committed. A second request would undo a later start."""
+        """Holds that are still stopping, and whose stop request is committed.
+
+        If such a hold calls again, as after a restart of the agent, a second entry could undo a later start.
+        """
         self._only_here: dict[UnitName, int] = {}
-        """Units that stop here before their stop request is committed, with the revision it refers to."""
+        """Units that stop here before their stop request is committed, each with its revision then."""
         exclusive.defer_starts_of(self._only_here)
         self._replaced: dict[UnitName, Usec] = {}
-        """Units whose requested stop job was replaced, with the deadline for the new job's gate request."""
+        """Units for which a user's stop job was replaced by another job, each with a deadline.
+
+        Until the deadline the controller leaves a new start job alone, so that its gate can make a request.
+        """
         exclusive.share_replaced_stops(self._replaced)
         self._committing: dict[int, tuple[UnitName, Usec]] = {}
         self._early: dict[int, tuple[HoldRequest, Usec, bool]] = {}
@@ -179,7 +193,7 @@ class StopRequests:
         """Commit a stop that has ended a start or a restart. The hold makes no request in that case."""
         is_requested = unit in self._only_here or any(name == unit for name, _ in self._committing.values())
         if is_requested:
-            return  # the hold made its request after both jobs, so it covers this stop
+            return  # a stop request for the unit is already being committed, and covers this stop too
         if not self._is_ours(unit) and self._is_user_request(unit):
             self._only_here[unit] = revision
             self._commit(unit, revision, lambda: None)
@@ -278,7 +292,9 @@ class StopRequests:
                 why = change.refusal if change is not None else "it was not committed in time"
                 text = f"The stop of '{unit}' was dropped: {why}."
                 self._view.outbox.report(MessageId.REQUEST_DROPPED, PRIORITY_WARNING, text, unit)
-            self._exclusive.reset_run(unit)  # also on success: a start may be applied in the same step
+            # Reset the run even if the stop was committed, because a later start request may be applied in
+            # the same step.
+            self._exclusive.reset_run(unit)
 
         # Always pass the revision, so that the log refuses this stop if a newer request was committed.
         set_desired = SetDesired(unit=unit, desired=Desired.STOPPED, node=self._view.me, revision=revision)
@@ -295,7 +311,7 @@ class StopRequests:
             if self._view.are_units_read or self._view.must_stop_for_lease(request.unit):
                 del self._early[client]
                 self._classify(client, request, is_ours=is_ours)
-            else:  # its local dependents are not known yet; PID 1 limits the wait
+            else:  # the unit's local dependents are not known yet; the hold's own timeout limits the wait
                 self._early[client] = (request, Usec(self._view.now + COMMIT_USEC), is_ours)
         self._stop_locally(
             [client for client, (_, until) in self._committing.items() if until <= self._view.now]

@@ -3,8 +3,8 @@
 
 An inactive unit has no active hold, so its stop job causes no call to the agent, and the cluster would start
 the unit later in spite of the stop. While the start is pending, the agent therefore keeps the unit's
-*pending target* active. That target is PartOf= the unit. If it has stopped, a user has stopped the unit. The
-next agent can detect that too.
+*pending target* (synod-pending@) active. That target is PartOf= the unit, so a stop job for the unit stops
+the target too. A stopped target therefore shows that a user has stopped the unit, even to the next agent.
 
 Two rules keep the cluster's own jobs from being taken for a user's stop:
 

@@ -174,7 +174,11 @@ class ShowStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Extend:
-    """Extend the timeout of a waiting hold by ``span``, because its barrier is making progress."""
+    """Extend the timeout of a waiting gate, await or hold by ``span``.
+
+    A gate or an await gets the time that DependencyTimeoutSec= allows. A hold gets an extension while its
+    barrier can proceed.
+    """
 
     client: int
     span: Usec

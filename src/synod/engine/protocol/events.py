@@ -41,7 +41,10 @@ class PeerConnected:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerLost:
-    """The stream to the peer was reset, or its heartbeats stopped."""
+    """The stream to the peer was reset, or its heartbeats stopped.
+
+    This alone does not make the peer a lost node: fencing/failure_detector.py decides that.
+    """
 
     peer: NodeName
     is_silent: bool = False

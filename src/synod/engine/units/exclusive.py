@@ -1,17 +1,18 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """Starts and stops this node's exclusive units, and releases their grants.
 
-When the log grants a unit to this node, the controller waits until the start check passes, opens the unit's
-gate and requests a start job. When the grant is revoked or the desired state becomes stopped, it closes the
-gate, requests a stop job, and proposes ``Release`` once the unit is down. exclusive_state.py records the
-progress under each grant, which is called a *run*.
+When the log grants a unit to this node, the controller waits until the start check passes
+(dependencies/start_check.py). It then opens the unit's gate, which writes the grant file that is a start
+condition of the unit, and requests a start job. When the grant is revoked or the desired state becomes
+stopped, it closes the gate, requests a stop job, and proposes ``Release`` once the unit is down.
+exclusive_state.py records the progress under each grant, which is called a *run*.
 
 The controller keeps three invariants:
 
 - The gate of an exclusive unit is open only while this node holds its grant and the unit may start now.
 - A grant is released only after its gate is closed and no process of the unit is left (docs/safety.md, 2.2).
-- The controller never undoes a unit's own exit or an administrator's job. It releases the grant and reports
-  the reason.
+- If a unit has failed or finished by itself, or an administrator has stopped it, the controller does not
+  start it again on its own. It releases the grant and reports the reason to the log.
 """
 
 from collections.abc import Container, Iterator
@@ -67,7 +68,7 @@ class ExclusiveController:
         self._deferred: Final[list[Container[UnitName]]] = []
 
     def share_replaced_stops(self, units: Container[UnitName]) -> None:
-        """Keep a reference to the units whose requested stop job was replaced by another job."""
+        """Keep a reference to the units for which a user's stop job was replaced by another job."""
         self._replaced = units
 
     def defer_starts_of(self, units: Container[UnitName]) -> None:
@@ -86,7 +87,7 @@ class ExclusiveController:
             self._save(unit)
 
     def is_pending(self, unit: UnitName) -> bool:
-        """Whether this node holds a usable grant of a unit whose desired state is started."""
+        """Whether the unit should run, its grant here is not revoked, and the lease does not stop it."""
         view, grant = self._view, self._view.grant(unit)
         is_granted = grant is not None and not grant.is_revoked
         return is_granted and view.row(unit).is_wanted and not view.must_stop_for_lease(unit)
@@ -169,8 +170,8 @@ class ExclusiveController:
             self._prepare(unit, run)
 
     def _release_start_lock(self, unit: UnitName, grant: Grant, seen: LocalUnit) -> None:
-        """Release the start lock when the start has ended, or cannot happen at present."""
-        # A unit is idle behind a closed gate even if it has a job.
+        """Release the Serialize= lock when the start has ended, or cannot happen at present."""
+        # A unit that is down behind a closed gate cannot start, so it is idle even if it has a start job.
         is_idle = seen.is_still and not (self.is_open(unit) or self._view.jobs.is_stale(unit))
         is_over = seen.is_up or (seen.sub == AUTO_RESTART and self.is_open(unit))
         if self._start_locks.is_held(unit, grant) and (
@@ -181,8 +182,9 @@ class ExclusiveController:
     def _why_unusable(self, unit: UnitName) -> str:
         """Return the reason to release a grant without starting the unit; empty if the grant is usable.
 
-        The instance limit may have been lowered while the grant was being committed. Or the unit kept
-        running without its ticket and is now down, so it must wait for the ticket without a grant.
+        There are two reasons. The instance limit may have been lowered while the grant was being committed.
+        Or the cluster lacks a ticket that the unit needs (model/tickets.py). The unit may have been allowed
+        to keep running without the ticket, but once it is down, it must wait for the ticket without a grant.
         """
         if self._is_in_conflict(unit):
             return "more instances were granted than Instances= allows"
@@ -261,7 +263,8 @@ class ExclusiveController:
         self._stop(unit, run, seen)
         if run.is_restart_superseded(self._view.row(unit), seen) and not self._view.is_shutting_down:
             self._request_stop_job(unit, run)
-        # If the unit is moving, a start job at the closed gate waits for the move, as on any other node.
+        # If the unit moves to another node, a start job that waits at the closed gate does not delay the
+        # release. That job waits until the unit is up elsewhere, as it would on any node without the grant.
         is_parked = seen.is_still and seen.job == "start" and self._view.row(unit).is_wanted
         if (seen.is_gone or is_parked) and not run.has_job:
             self._release(unit, run, StopReason.STOPPED, "it was stopped")
@@ -275,12 +278,14 @@ class ExclusiveController:
             self._view.row(unit).is_wanted or self._view.must_stop_for_lease(unit)
         )
         if seen.is_down or (seen.job == "start" and (seen.active == "deactivating" or is_new)):
-            pass  # a start job will make its request at the gate; a stop job ends no leftover process
+            # Request no stop job. It would cancel a start job that has yet to make its request at the gate,
+            # and it would not end the leftover processes of a unit that is already down.
+            pass
         elif run.has_job or self._view.is_shutting_down or unit in self._view.stop_failed:
             pass
         elif self._barriers.is_clear(unit):
-            # During a shutdown this point is not reached: PID 1 has its own stop jobs, which wait for
-            # synod-drain.service, and the agent's job would wait for it too.
+            # The previous branch excludes a shutdown. PID 1 then has its own stop jobs, which wait for
+            # synod-drain.service, and a job of the agent would wait for that service too.
             self._request_stop_job(unit, run)
 
     def _request_stop_job(self, unit: UnitName, run: ExclusiveRun) -> None:
@@ -290,13 +295,16 @@ class ExclusiveController:
         """Handle a wanted unit that is down after an attempt: start it again, or release its grant."""
         if not self._is_start_deferred(unit):
             self._classify_down(unit, run, seen)
-            self._save(unit)  # save first: after the gate closes, the next agent would restart the unit
+            # Save the exit before the gate closes. A new agent that found neither an open gate nor a saved
+            # exit would start the unit again.
+            self._save(unit)
         self._gates.close(unit)
         if self._is_start_deferred(unit) or run.exit_report is None:
             return
         has_failed = run.exit_report.ending is StopReason.FAILED
         if has_failed and self._view.row(unit).ends_when_failed and self._view.observed(hold_of(unit)).is_up:
-            # OnUnitFailure=stop: the stop job stops the hold, which requests the stop barrier.
+            # OnUnitFailure=stop: the hold is still active. The stop job propagates to it, and its ExecStop=
+            # makes the agent stop the dependents.
             self._request_stop_job(unit, run)
         else:
             self._propose_release(run, run.exit_report)
@@ -403,8 +411,8 @@ class ExclusiveController:
     def may_run_any(self) -> bool:
         """Whether an exclusive unit may be running here, however it was started.
 
-        A unit is treated as exclusive if the local or the adopted annotation makes it so, or if it has a
-        grant.
+        A unit is treated as exclusive if it has a grant, or if either this node's annotation or the
+        annotation that the cluster has adopted makes it exclusive.
         """
         if any(epoch != EPOCH_NONE for epoch in self._view.open_gates.values()):
             return True

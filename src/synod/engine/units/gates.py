@@ -2,10 +2,13 @@
 """The two mechanisms that delay the start of a local unit: gates and start locks.
 
 A unit's gate is open while its grant file exists, which PID 1 checks as a start condition (docs/safety.md,
-2.1). The controllers decide whether a unit may start. ``Gates`` adds the conditions that apply to every
-grant: the lease is fresh, a required watchdog is armed, and the log has this node's annotation. A gate also
-stays closed while this node has an uncommitted stop request for the unit. A later start must then make its
-own request; otherwise the stop would undo that start.
+2.1). A per-node unit has such a file too, although it has no grant. The controllers decide whether a unit
+may start. For an exclusive unit, ``Gates`` adds further conditions: the lease is fresh, a required watchdog
+covers it, and the log has this node's annotation.
+
+The gate of an exclusive unit also stays closed while this node has an uncommitted stop request for the unit.
+A later start job then runs synod-gate@, and so makes a start request that follows the stop in the log. If
+that job passed an open gate without a request, the stop would undo it.
 
 A start lock keeps units with Serialize= from starting at the same time. A node acquires the lock through the
 log when nothing else delays the start, and releases it when the start has ended.
