@@ -80,6 +80,7 @@ def _run(recording: Recording, console: Console, deb: Path, output: Path) -> int
             recording.requests = read_requests(session.output)
     picture = output / "timeline.svg"
     picture.write_text(page.render(recording), encoding="utf-8")
+    (output / "overview.svg").write_text(page.render(recording, is_overview=True), encoding="utf-8")
     took = time.monotonic() - begin
     if not failure and took >= _LIMIT_SEC:
         failure = f"the demo took longer than {_LIMIT_SEC:g} s"

@@ -24,23 +24,28 @@ _COLUMN: Final = (WIDTH - 80) / 2
 _TITLE: Final = "Synod: systemd dependencies across three nodes"
 _GUIDE: Final = ("The first chart shows the whole run of make demo; the others enlarge its numbered "
                  "scenarios. Each node has a lane. The client lane shows HTTP requests to web.")
+_OVERVIEW_GUIDE: Final = "Each node has a lane. The client lane shows HTTP requests to web."
 
 
-def render(recording: Recording) -> str:
-    """Return the picture of a recording, as a document that stands alone."""
+def render(recording: Recording, *, is_overview: bool = False) -> str:
+    """Return a recording as an SVG document. An overview lists the scenarios instead of drawing them."""
     begin = min((scenario.begin for scenario in recording.scenarios), default=0)
     end = max((scenario.end for scenario in recording.scenarios), default=begin)
     last = max((_window_of(recording, scenario).end for scenario in recording.scenarios), default=end)
     canvas = _Canvas(recording=recording, states=lanes.segments(recording.moments, last, recording.marks),
                      outages=lanes.outages(recording.marks, last))
     page = [svg.text(MARGIN, 36, _TITLE, "title"), svg.text(MARGIN, 56, recording.subtitle, "quiet"),
-            svg.text(MARGIN, 56 + LINE, _GUIDE, "quiet")]
+            svg.text(MARGIN, 56 + LINE, _OVERVIEW_GUIDE if is_overview else _GUIDE, "quiet")]
     elements, y = legend(MARGIN, 80 + LINE)
     page += elements
     elements, y = canvas.overview(begin, max(end, begin + 1), y + 34)
     page += elements
     for scenario in recording.scenarios:
-        elements, y = canvas.scenario(scenario, y + 34)
+        if is_overview:
+            y += 24
+            elements = _heading(scenario, y)
+        else:
+            elements, y = canvas.scenario(scenario, y + 34)
         page += elements
     height = y + 20
     inside = [DEFINITIONS, svg.rect(0, 0, WIDTH, height, "page"), *page]
@@ -67,7 +72,7 @@ class _Canvas:
 
     def scenario(self, scenario: Scenario, y: float) -> tuple[list[str], float]:
         window = _window_of(self.recording, scenario)
-        elements = [*_number(34, y, scenario.number), svg.text(_CAPTION, y + 5, scenario.title, "heading")]
+        elements = _heading(scenario, y)
         verdicts, y = _captions(scenario, y + 24)
         distances, y = _distances(window, scenario.gaps, y - 6)
         origin = _origin_of(self.recording, scenario)
@@ -202,6 +207,10 @@ def _grid(window: Window, origin: int, top: float, bottom: float) -> list[str]:
         elements += [svg.line(x, top, x, bottom + 3, "grid"),
                      svg.text(x, bottom + 15, f"{seconds:g} s", "axis")]
     return elements
+
+
+def _heading(scenario: Scenario, y: float) -> list[str]:
+    return [*_number(34, y, scenario.number), svg.text(_CAPTION, y + 5, scenario.title, "heading")]
 
 
 def _number(x: float, y: float, number: int) -> list[str]:

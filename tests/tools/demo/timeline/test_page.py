@@ -204,3 +204,10 @@ def test_a_scenario_in_which_nothing_happened_is_drawn() -> None:
     quiet = Scenario(number=1, title="Quiet", begin=5, end=5)
 
     assert "Quiet" in texts(drawn(Recording(nodes=("node1",), subtitle="", labels={}, scenarios=[quiet])))
+
+
+def test_an_overview_lists_the_scenarios_without_their_checks() -> None:
+    picture = ElementTree.fromstring(page.render(recording(), is_overview=True))
+    texts = [element.text or "" for element in picture.iter(f"{SPACE}text")]
+    assert {"A & B <start>", "Failure", "node1"} <= set(texts)
+    assert not any("db is first" in text for text in texts)
