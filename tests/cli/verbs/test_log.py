@@ -22,9 +22,10 @@ HINT = "'synodctl leave --force' on it and 'synodctl remove' on another node, th
 
 
 @pytest.fixture
-def log(tmp_path: Path) -> Iterator[Path]:
-    """A good log with its snapshot; nothing may change it but the test."""
-    path = tmp_path / "wal"
+def log(root: Path) -> Iterator[Path]:
+    """This node's log, with its snapshot; nothing may change it but the test."""
+    path = root / "var/lib/synod/log/wal"
+    path.parent.mkdir(parents=True, exist_ok=True)
     shutil.copy(GOLDEN_LOG, path)
     shutil.copy(snapshots.snapshot_of(GOLDEN_LOG), snapshots.snapshot_of(path))
     yield path
@@ -46,6 +47,15 @@ def test_a_flipped_bit_is_one_line_with_its_place_and_a_hint(log: Path, synodctl
         assert (ran.status, ran.err.count("\n")) == (1, 1)
         assert ran.err.startswith(f"synodctl: '{log}' is damaged at offset {frames[1]}: ")
         assert ran.err.endswith(HINT)
+
+
+@pytest.mark.parametrize("verb", ["check", "dump"])
+def test_another_file_does_not_advise_this_node_to_leave(log: Path, synodctl: Synodctl, verb: str) -> None:
+    other = log.with_name("notes")
+    other.write_text("hello")
+    ran = synodctl("log", verb, str(other))
+    assert ran.status == 1
+    assert ran.err.endswith("it is not a Synod log; to inspect this node's own log, omit FILE\n")
 
 
 def test_what_is_whole_before_the_damage_is_printed(log: Path, synodctl: Synodctl) -> None:

@@ -94,7 +94,7 @@ class Fencer:
         is_confirmed = isinstance(result, Confirmed)
         self._feed(FenceReported(order=order, is_confirmed=is_confirmed, text=result.reason))
         if is_confirmed and (problem := await self._register.restore(target)) not in ("", "on"):
-            self._complain(f"'{target}' was fenced, but switching it on again failed: {problem}")
+            self._complain(f"'{target}' was fenced, but powering it on again failed: {problem}")
 
     def _complain(self, text: str) -> None:
         self._journal.send(text, priority=Priority.WARNING, message_id=MessageId.FENCING_FAILED)

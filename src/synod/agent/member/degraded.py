@@ -78,7 +78,7 @@ class DegradedMode:
                 for unit in [unit for unit, is_exclusive in units.items() if is_exclusive]:
                     tasks.create_task(self._stop(unit))
         except TimeoutError:
-            raise TimedOutError("this node's units did not stop in time; it has not left") from None
+            raise TimedOutError("this node's units did not stop in time; see: systemctl list-jobs") from None
         await self._manager.stop_unit(WATCHDOG, urgent=True)
 
     async def _stop(self, unit: UnitName) -> None:

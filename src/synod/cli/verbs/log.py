@@ -1,15 +1,19 @@
 # SPDX-License-Identifier: LGPL-2.1-or-later
 """``synodctl log``: inspects the log files on disk."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
 import click
 
+from synod.base.errors import LostError
 from synod.cli.common.options import Session, json_option, no_pager_option, pass_session, quiet_option
 from synod.cli.verbs.migrate import migrate
 from synod.host.paths import Paths
 from synod.log.wal import inspect
+from synod.log.wal.replay import REJOIN_HINT
 from synod.log.wal.wal import FILE
 
 file_argument = click.argument("file", required=False, metavar="[FILE]", type=click.Path(path_type=Path))
@@ -31,8 +35,8 @@ log.add_command(migrate)
 @pass_session
 def check(session: Session, file: Path | None) -> None:
     """Check a log file and its snapshot for damaged or missing data."""
-    path = file or _own_log()
-    found = inspect.check(path)
+    with _log_file(file) as path:
+        found = inspect.check(path)
     if session.output.is_json:
         session.output.data(_data(path, found))
     else:
@@ -47,16 +51,26 @@ def check(session: Session, file: Path | None) -> None:
 @pass_session
 def dump(session: Session, file: Path | None) -> None:
     """Print the contents of a log file, in the order in which they were written."""
-    facts = inspect.dump(file or _own_log())
-    if session.output.is_json:
-        session.output.data([fact.data for fact in facts])
-        return
-    for fact in facts:
-        session.output.line(fact.text)
+    with _log_file(file) as path:
+        facts = inspect.dump(path)
+        if session.output.is_json:
+            session.output.data([fact.data for fact in facts])
+            return
+        for fact in facts:
+            session.output.line(fact.text)
 
 
-def _own_log() -> Path:
-    return Paths.from_environment().log / FILE
+@contextmanager
+def _log_file(file: Path | None) -> Iterator[Path]:
+    """Yield FILE or this node's log. An error in any other file must not advise this node to leave."""
+    own = Paths.from_environment().log / FILE
+    try:
+        yield file or own
+    except LostError as error:
+        if file is None or file.resolve() == own.resolve():
+            raise
+        hint = "to inspect this node's own log, omit FILE"
+        raise LostError(str(error).replace(REJOIN_HINT, hint)) from None
 
 
 def _fields(path: Path, found: inspect.Summary) -> tuple[tuple[str, object], ...]:

@@ -136,7 +136,7 @@ class FenceCommand:
             return Failed(
                 node=node,
                 reason=f"{self._who()} claims to have switched '{node}' off but reports it as on;"
-                f" switch it off by hand and check PortMap= in {device.path}",
+                f" power it off by hand and check PortMap= in {device.path}",
             )
         return self._no_proof("status", node, check)
 
