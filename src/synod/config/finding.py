@@ -10,7 +10,7 @@ from typing import Final
 
 
 class Severity(StrEnum):
-    """The severity of a finding. Only an error keeps the unit from being placed."""
+    """The severity of a finding. An error in the annotation itself keeps the unit from being placed."""
 
     ERROR = "error"
     WARNING = "warning"
@@ -124,8 +124,8 @@ CODES: Final[dict[str, tuple[Severity, str]]] = {
         Severity.WARNING,
         "A unit pulls in hundreds of units: systemd may be busy for so long that the node is reset.",
     ),
-    "binds-to-without-after": (Severity.WARNING, "BindsTo= without After=: the start does not wait."),
-    "requires-without-after": (Severity.INFO, "Requires= without After=: both start at the same time."),
+    "binds-to-without-after": (Severity.WARNING, "BindsTo= has no matching After=."),
+    "requires-without-after": (Severity.INFO, "Requires= or Requisite= has no matching After=."),
     "local-requires": (
         Severity.WARNING,
         "A local Requires= or Requisite= on an annotated unit is satisfied even where that unit is skipped.",

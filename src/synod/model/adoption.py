@@ -5,9 +5,9 @@ Invariant 1: a row has a single adopted spec. A new spec is adopted when every o
     reports it, or by ``synodctl adopt``. Until then, a node with a different spec gets no new grant, and the
     lowest reported Instances= applies. The limit of a node that is not online also applies, as long as that
     node holds a grant.
-Invariant 2: an annotation alone starts and stops nothing. An instance that was running when its node first
-    annotated the unit is *pre-existing* (``Row.found``). It counts towards Instances= from the entry that
-    reports it, so that no additional instance is placed.
+Invariant 2: an annotation alone stops nothing, and starts no unit that is stopped. An instance that was
+    running when its node first annotated the unit is *pre-existing* (``Row.found``). It counts towards
+    Instances= from the entry that reports it, so that no additional instance is placed.
 Invariant 3: pre-existing instances get grants where they run, if Instances= allows them all. Otherwise the
     unit is in conflict, and no instance is started or stopped until an administrator stops one.
 

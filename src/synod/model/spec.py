@@ -173,7 +173,7 @@ class UnitSpec:
 
     @property
     def awaited(self) -> tuple[UnitName, ...]:
-        """The providers pulled in through a mirror. For Requires= of an exclusive unit, the gate waits."""
+        """The providers pulled in through a mirror. An exclusive unit has no mirror for its Requires=."""
         required = () if self.is_exclusive else self.requires
         return (*required, *self.binds_to, *self.wants, *self.upholds, *self.requires_any)
 

@@ -154,7 +154,7 @@ def test_a_stop_cannot_wait_for_the_news_of_an_instance_that_has_just_lost_its_p
 
 
 def test_a_node_that_is_cut_off_cannot_know_of_a_stop_that_has_passed_its_barrier_by() -> None:
-    """Seed 6002; that a restart does so is in synod-unit(5)."""
+    """Restart= may restart a dependent on a node that the barrier could not reach."""
     world = cluster(on("db", "a"), on("web", "b", requires="db", after="db", instances=None))
     behave(world, "web", restart_usec=100 * MSEC)
     world.run(3 * SEC)

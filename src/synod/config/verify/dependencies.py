@@ -36,7 +36,7 @@ def edges(view: View, unit: LoadedUnit, annotation: Annotation) -> Iterator[Find
         if key in UNIT_KEYS and seen.setdefault(name, mention) is mention:
             yield from _target(view, unit, mention)
         if key in _NEEDS and name not in ordered:
-            message = f"{key}={name} does not wait until that unit is up"
+            message = f"{key}={name} has no matching After="
             yield at_mention(mention, unit, _NEEDS[key], message, f"add After={name}")
 
 

@@ -246,7 +246,7 @@ def stands_in_the_way(state: ClusterState, unit: UnitName) -> str:
     if too_many:
         return too_many
     if row.desired is Desired.STOPPED:
-        return f"{unit} is stopped by an administrator; start it with: systemctl start {unit}"
+        return f"{unit} is stopped in the cluster; start it with: systemctl start {unit}"
     if row.lacks:
         return f"{unit} needs {lack(row, state.tickets)}"
     return ""
