@@ -212,7 +212,7 @@ async def test_an_expired_certificate_is_explained_with_the_clock(cluster: Clust
 
 
 async def test_a_closed_port_is_one_clear_line() -> None:
-    with pytest.raises(SynodError, match=r"cannot reach 127\.0\.0\.1 port 1: connection refused; is synod"):
+    with pytest.raises(SynodError, match=r"cannot reach 127\.0\.0\.1 port 1: connection refused; check"):
         await join(LOOPBACK, 1, join_parameters(TokenStore().new_token()))
 
 

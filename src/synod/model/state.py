@@ -259,7 +259,7 @@ class ClusterState:
         if row.state not in (NodeState.LEFT, NodeState.FENCED):
             return Change(
                 refusal=f"'{command.node}' is {row.state} and may still run units; "
-                "run 'synodctl leave' there first, or fence it"
+                f"run 'synodctl leave' there, or power it off and run: synodctl confirm-off {command.node}"
             )
         del self.nodes[command.node]
         self.removal = index
@@ -368,6 +368,8 @@ class ClusterState:
         row = self.rows.get(command.unit)
         if row is None or row.spec is None:
             return Change(refusal=self.absence(command.unit))
+        if command.node not in self.nodes:
+            return Change(refusal=f"'{command.node}' is not a node of this cluster")
         if command.node not in row.reports:
             return Change(refusal=f"'{command.node}' has no unit '{command.unit}'")
         obstacle = barred(row.spec, self.nodes[command.node])
@@ -419,7 +421,8 @@ class ClusterState:
         if row is None or not row.reports:
             return (
                 f"no node of the cluster has an annotated unit '{unit}'; "
-                "add an [X-Synod] section to it and run: systemctl daemon-reload"
+                "check its name and its [X-Synod] section, then run 'synodctl verify' and "
+                "'systemctl daemon-reload'"
             )
         nodes = ", ".join(sorted(row.reports))
         return (

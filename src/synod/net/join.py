@@ -125,7 +125,7 @@ Authorize = Callable[[JoinRequest], Awaitable[JoinReply]]
 REACH_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The timeout for connecting to a member and receiving its greeting."""
 
-_HINT: Final = "; is synod.service running there, and the port open?"
+_HINT: Final = "; check the address, that the port is open, and that a member's agent runs there"
 _REASONS: Final[dict[int, type[SynodError]]] = {
     kind.exit_status: kind
     for kind in (

@@ -148,5 +148,7 @@ def test_a_move_to_a_node_that_goes_is_forgotten(log: Log, *, is_drained: bool) 
 def test_a_move_needs_a_node_that_has_the_unit(log: Log) -> None:
     assert log.add(MoveUnit(unit=DB, node=B)).units == (DB,)
     assert log.state.rows[DB].pin == B
-    assert "'c' has no unit 'db.service'" in log.add(MoveUnit(unit=DB, node=C)).refusal
+    assert "'c' is not a node of this cluster" in log.add(MoveUnit(unit=DB, node=C)).refusal
+    log.report(B, is_complete=True)
+    assert "'b' has no unit 'db.service'" in log.add(MoveUnit(unit=DB, node=B)).refusal
     assert "no node of the cluster" in log.add(MoveUnit(unit=APP, node=A)).refusal

@@ -169,7 +169,8 @@ def test_drain_and_move(cluster: Cluster) -> None:
         cluster.ok("node3", "synodctl", "move", "roam.service", first)
         cluster.wait(lambda: cluster.active("roam.service") == [first], "roam has moved back")
         refused = cluster.run("node3", "synodctl", "move", "roam.service", "node9")
-        assert (refused.returncode, refused.stderr) == (12, "synodctl: 'node9' has no unit 'roam.service'\n")
+        assert refused.returncode == 12
+        assert refused.stderr == "synodctl: 'node9' is not a node of this cluster\n"
 
 
 @ONE_RELEASE

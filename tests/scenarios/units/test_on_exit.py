@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
+from synod.engine import status
 from synod.engine.units import on_exit
 from synod.model.commands import UnitExited
 from synod.sim.world import World
-from tests.scenarios.helpers import MSEC, SEC, behave, cluster, on, systemctl, u, where
+from tests.scenarios.helpers import MSEC, SEC, behave, cluster, node_of, on, systemctl, u, where
 
 CAUSES = pytest.mark.parametrize(("node", "verb", "name"), [("a", "restart", "web"), ("b", "stop", "db")])
 
@@ -129,3 +130,16 @@ def test_an_end_that_the_log_has_not_got_outlives_the_agent() -> None:
     world.network.heal_all()
     world.run(6 * SEC)
     assert runs(world) == (0, 1)
+
+
+@pytest.mark.parametrize(("setting", "reason"), [
+    ("is_brief", "it finished normally"), ("is_skipped", "its start was skipped or canceled"),
+])  # fmt: skip
+def test_an_end_without_a_failure_does_not_read_like_a_fault(setting: str, reason: str) -> None:
+    world = cluster(on("report", "b"))
+    behave(world, "report", **{setting: True})
+    systemctl(world, "a", "start", "report")
+    world.run(SEC)
+    found = status.why(node_of(world, "a"), u("report"))
+    assert found is not None
+    assert found["text"] == f"report.service ended on b: {reason}"

@@ -325,6 +325,7 @@ class FailureDetector:
 
     def _prove(self, name: NodeName, row: NodeRow) -> None:
         if row.has_watchdog and row.state is NodeState.LOST and self._lease.has_expired(name):
-            self._fencing.proved(name, row, Proof.LEASE, "its lease and its watchdog have expired")
+            reason = "its lease has expired, so it has stopped its exclusive units or was reset"
+            self._fencing.proved(name, row, Proof.LEASE, reason)
         elif name not in self._view.connected:
             self._fencing.fence(name, row)

@@ -329,7 +329,8 @@ class ExclusiveController:
             reason = attempt.failure or f"result '{seen.result}'"
             run.exited(self._release_command(unit, run, StopReason.FAILED, reason))
         else:
-            reason = "it became inactive without an error"
+            has_run = attempt.was_up or self._has_worked(unit, run, seen)
+            reason = "it finished normally" if has_run else "its start was skipped or canceled"
             run.exited(self._release_command(unit, run, StopReason.FINISHED, reason))
         attempt.note_evaluated()
 
