@@ -237,17 +237,3 @@ def test_a_command_for_what_runs_starts_its_failed_provider_or_fails(cluster: Cl
         failed = cluster.run("node2", "timeout", "20", "systemctl", verb, "tenant.service")
         cluster.ok("node1", "rm", "/run/broken")
         assert failed.returncode == 1
-
-
-def test_a_new_unit_starts_immediately_after_the_reload(cluster: Cluster) -> None:
-    """No other node has the unit, and the request arrives before this node's agent has read it."""
-    path = "/etc/systemd/system/new.service"
-    script = f"cat >{path} && systemctl daemon-reload && systemctl start new.service"
-    try:
-        cluster.ok("node2", "sh", "-c", script, stdin=f"{SERVICE}[X-Synod]\n")
-        assert cluster.active("new.service") == ["node2"]
-    finally:
-        cluster.wait_reported(["new.service"], ["node2"])
-        cluster.stop("new.service")
-        cluster.ok("node2", "sh", "-c", f"rm {path} && systemctl daemon-reload")
-        cluster.wait(lambda: not cluster.is_reported("new.service", ["node2"]), "the unit is gone")

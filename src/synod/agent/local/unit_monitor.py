@@ -12,7 +12,6 @@ import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -44,7 +43,7 @@ from synod.model.unit_state import LocalUnit, bound_of, hold_of, mirror_of, pend
 MARGIN: Final = 3
 """The number of daemon-reloads that must fit into a lease."""
 KNOW_SEC: Final = 3.0
-"""How long a request waits for a new annotation to be read. Without the annotation, the request fails."""
+"""How long a request for a new template instance waits for the annotation. Without it, the request fails."""
 TOGETHER: Final = 8
 """The number of concurrent unit queries to PID 1. A start job waits behind at most this many."""
 LINT_SEC: Final = 1.0
@@ -122,9 +121,6 @@ class UnitMonitor:
         """Whether annotations are being read. The set of watched units is updated afterwards."""
         self._reading = asyncio.Lock()
         self._reread = asyncio.Event()
-        self._reload_read = asyncio.Event()
-        """Cleared from the begin of a daemon-reload until its annotations have been passed to the engine."""
-        self._reload_read.set()
         self._problems: dict[str, None] = {}
         self.called_off = asyncio.Event()
         """Set when a shutdown that had begun is canceled."""
@@ -141,15 +137,7 @@ class UnitMonitor:
             self._reread.set()
 
     async def know(self, unit: UnitName) -> None:
-        """Let the engine receive a unit's new annotation before a request for it; wait at most KNOW_SEC.
-
-        A start that follows ``systemctl daemon-reload`` arrives before the annotations have been read. The
-        annotation of a template instance is read only when the instance is first mentioned.
-        """
-        is_new = unit not in self._watched and not self._reload_read.is_set()
-        if is_new and unit in (self._generated.units() or ()):
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._reload_read.wait(), KNOW_SEC)
+        """Read the annotation of a template instance on its first mention, before the engine decides."""
         if unit in self._mentioned or not split_name(unit).instance:
             return
         self._mentioned[unit] = None
@@ -195,7 +183,6 @@ class UnitMonitor:
     def on_reloading(self, is_reloading: bool) -> None:
         """Read the annotations when a reload has ended."""
         self._reloads.note(now(), is_reloading=is_reloading)
-        self._reload_read.clear()
         if not is_reloading:
             self._reread.set()
 
@@ -231,8 +218,6 @@ class UnitMonitor:
                 _logger.warning("Cannot read the annotations, retrying: %s", error)
                 await asyncio.sleep(1)
                 continue
-            if not self._reread.is_set():
-                self._reload_read.set()
             async with asyncio.TaskGroup() as tasks:
                 linting = tasks.create_task(self._lint())
                 await self._reread.wait()
