@@ -93,7 +93,7 @@ class Fencer:
         result = await self._register.fence(target)
         is_confirmed = isinstance(result, Confirmed)
         self._feed(FenceReported(order=order, is_confirmed=is_confirmed, text=result.reason))
-        if is_confirmed and (problem := await self._register.restore(target)) not in ("", "on"):
+        if is_confirmed and (problem := await self._register.restore(target)):
             self._complain(f"'{target}' was fenced, but powering it on again failed: {problem}")
 
     def _complain(self, text: str) -> None:
