@@ -357,7 +357,7 @@ class Daemon:
         await asyncio.sleep(REPLY_SEC)
         await self._stop()
         self.files.save(membership)
-        _start_over()
+        _reexecute()
 
     async def _keep_staying(self) -> None:
         """Wait until a shutdown is canceled, then re-execute the agent, so that it registers again."""
@@ -370,7 +370,7 @@ class Daemon:
         except SynodError as error:
             _logger.warning("Cannot start %s, so the next shutdown may not be orderly: %s", DRAIN, error)
         await self._stop()
-        _start_over()
+        _reexecute()
 
     async def _stop(self) -> None:
         await self.control.stop()
@@ -401,7 +401,7 @@ class Daemon:
                 self._answers.dismiss(client)
 
 
-def _start_over() -> NoReturn:
+def _reexecute() -> NoReturn:
     os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 (no shell is wanted)
 
 

@@ -183,7 +183,7 @@ class UnitSpec:
         return tuple(dict.fromkeys((*self.pulled_in, *self.stop_propagated_from)))
 
     @property
-    def may_trigger(self) -> tuple[UnitName, ...]:
+    def triggered(self) -> tuple[UnitName, ...]:
         """The units that this unit can cause to start: by its own start, its failure or its success."""
         return tuple(dict.fromkeys((*self.pulled_in, *self.on_failure, *self.on_success)))
 

@@ -256,7 +256,7 @@ class UnitMonitor:
             new = [unit for unit in await self._annotated() if unit not in found]
             specs = await _read_each(new, lambda unit: self._spec(unit, host, is_loaded=unit in loaded))
             found |= zip(new, specs, strict=True)
-            named = (name for unit in new if (spec := found[unit]) is not None for name in spec.may_trigger)
+            named = (name for unit in new if (spec := found[unit]) is not None for name in spec.triggered)
             self._mentioned |= dict.fromkeys(name for name in named if split_name(name).instance)
             if not new:
                 break

@@ -112,7 +112,7 @@ def single(value: float) -> float:
 # The dependent's effect on the primary
 
 
-def add_dependent(primary: Item, colocation: Colocation) -> None:
+def add_dependent_scores(primary: Item, colocation: Colocation) -> None:
     """Add the node scores of a dependent, and of its own dependents, to the primary's table."""
     if has_influence(colocation):
         factor = single(colocation.score / INFINITY)

@@ -4,7 +4,7 @@
 from synod.model.attributes import INFINITY
 from synod.planner.core.capacity import by_room, rule_out_small, take_room
 from synod.planner.core.colocation import (
-    add_dependent,
+    add_dependent_scores,
     add_follower,
     add_followers,
     add_leader,
@@ -75,7 +75,7 @@ class Primitive(Item):
             if is_asked or not self.draft.tables.has_one(self.table):
                 for colocation in theirs:
                     if colocation.is_mandatory is is_must:
-                        add_dependent(self, colocation)
+                        add_dependent_scores(self, colocation)
 
     def choose(self, prefer: str) -> str:
         """Return the best node, or "" if no node is allowed.

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from synod.model.attributes import INFINITY
 from synod.planner.core.colocation import (
-    add_dependent,
+    add_dependent_scores,
     add_followers,
     add_leaders,
     followers,
@@ -46,7 +46,7 @@ class Clone(Item):
         for colocation in leaders(self):
             colocation.primary.assign(prefer, stops=stops)
         for colocation in followers(self):
-            add_dependent(self, colocation)
+            add_dependent_scores(self, colocation)
         self.children = in_turn(self.children)
         spread_out(self, self.children, self.facts.instances, self.facts.per_node)
         if self.facts.is_promotable:

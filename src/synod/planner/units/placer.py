@@ -19,7 +19,7 @@ from synod.model.placement import Spread, Use
 from synod.model.rows import Row
 from synod.model.state import ClusterState
 from synod.planner.core.capacity import rule_out_small, take_room
-from synod.planner.core.colocation import add_dependent, colocate
+from synod.planner.core.colocation import add_dependent_scores, colocate
 from synod.planner.core.facts import Cluster, Resource, Strategy, Tunables
 from synod.planner.core.primitive import Primitive
 from synod.planner.core.search import Search
@@ -193,7 +193,7 @@ class Placer:
         })  # fmt: skip
         voices = self._add_followers(item, row, self.placed)
         for colocation in item.followed:
-            add_dependent(item, colocation)
+            add_dependent_scores(item, colocation)
         for colocation, follower, along in voices:
             if colocation.is_heard:
                 table = {name: self._add(score, follower, name, along) for name, score in table.items()}

@@ -29,7 +29,7 @@ FAULTS: Final = 100
 _PAUSES_USEC: Final = (20 * USEC_PER_MSEC, 60 * USEC_PER_MSEC, 120 * USEC_PER_MSEC)
 """Longest time between two faults; each run picks one value. An election takes 200 ms or more."""
 
-_TIMEOUT_SEC: Final = 120
+_ATTEMPTS_MAX: Final = 120
 """The number of attempts after all faults have ended, with a pause of 50 ms before each."""
 
 
@@ -96,7 +96,7 @@ def _calm(world: SeededWorld) -> None:
     for host in world.hosts.values():
         world.lose_power(host)
         world.start(host)
-    for _ in range(_TIMEOUT_SEC):
+    for _ in range(_ATTEMPTS_MAX):
         world.run(50 * USEC_PER_MSEC)
         repairs.go_on(world)
         if not repairs.is_needed(world) and _is_working(world):
@@ -148,7 +148,7 @@ def _thin_out(world: SeededWorld) -> None:
         world.lose_power(host)
     for name in voters:
         world.start(world.hosts[name])
-    for _ in range(_TIMEOUT_SEC):
+    for _ in range(_ATTEMPTS_MAX):
         world.run(50 * USEC_PER_MSEC)
         if _is_working(world):
             return
