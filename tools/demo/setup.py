@@ -8,7 +8,7 @@ PostgreSQL is Debian's own package with its own unit; a drop-in of two lines put
 from demo.console import Console
 from demo.record import Command
 from demo.testbed import DB, UNITS, WEB, Testbed
-from harness.cluster import NODES
+from harness.cluster import FAST_LEASE_SEC, LEASE_FILE, NODES, set_lease
 from synod.base.errors import SynodError
 from synod.lab import fence
 
@@ -26,6 +26,8 @@ _SQL = ("CREATE ROLE web LOGIN", "CREATE DATABASE shop", r"\connect shop",
 def found_cluster(testbed: Testbed, console: Console) -> None:
     """Make one cluster of the nodes."""
     first, *others = NODES
+    set_lease(testbed.cluster)
+    console.quote((f"{LEASE_FILE}: LeaseSec={FAST_LEASE_SEC}, for the fastest takeover",))
     # An agent looks for devices when it becomes a member.
     fence.install(testbed.cluster.lab)
     console.quote((f"/{fence.DEVICE.strip('/')}: a fence device that can power off each node",))

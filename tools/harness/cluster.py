@@ -29,6 +29,10 @@ from synod.lab.process import LabError
 
 NODES: Final = ("node1", "node2", "node3")
 UNIT_DIRECTORY: Final = "/etc/systemd/system"
+FAST_LEASE_SEC: Final = 5
+"""The LeaseSec= with the fastest takeover, which keeps tests and fault runs short."""
+LEASE_FILE: Final = "/usr/local/lib/synod/synod.conf"
+"""Every drop-in overrides this file, and so does a synod.conf in /etc or /run."""
 
 _DIAGNOSIS_SEC: Final = 10.0
 _SETTLE_SEC: Final = 40.0
@@ -434,8 +438,26 @@ def boot(name: str, nodes: int = len(NODES), **options: Any) -> Iterator[Cluster
         yield Cluster(lab, NODES[:nodes])
 
 
-def join_all(cluster: Cluster) -> None:
-    """Form a cluster of the members, and wait until all of them vote."""
+def set_lease(cluster: Cluster, seconds: int | None = FAST_LEASE_SEC) -> None:
+    """Set LeaseSec= on all nodes of the lab, or with None restore its default, and restart their agents.
+
+    For a member, a shorter lease takes full effect only after its next boot (synod.conf(5)).
+    """
+
+    def configure(node: str) -> None:
+        cluster.lab.write(node, LEASE_FILE, f"[Cluster]\nLeaseSec={seconds or ''}\n")
+        cluster.ok(node, "systemctl", "try-restart", "synod.service")
+
+    at_once(configure, filter(cluster.lab.is_on, cluster.lab.state.nodes))
+
+
+def join_all(cluster: Cluster, *, is_fast: bool = True) -> None:
+    """Form a cluster of the members, and wait until all of them vote.
+
+    With ``is_fast`` the nodes get the shortest lease; otherwise their settings stay as they are.
+    """
+    if is_fast:
+        set_lease(cluster)
     first, *others = cluster.members
     cluster.ok(first, "synodctl", "init", "--name", "test", "--address", cluster.lab.state.address(first))
     for node in others:

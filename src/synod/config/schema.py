@@ -23,7 +23,7 @@ from synod.config.values import (
     words,
 )
 from synod.log.protocol.timing import Timing
-from synod.model.rows import LEASE_USEC
+from synod.model.rows import DEFAULT_LEASE_USEC, LEASE_USEC
 from synod.model.spec import DEPENDENCY_TIMEOUT_DEFAULT, FAILURE_EXPIRE_DEFAULT
 
 Value = str | int | Usec
@@ -112,7 +112,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         key="LeaseSec",
         field="lease_usec",
         parse=_lease,
-        default=LEASE_USEC,
+        default=DEFAULT_LEASE_USEC,
     ),
     Setting(
         section="Log",

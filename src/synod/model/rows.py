@@ -27,7 +27,10 @@ from synod.model.spec import Reaction, UnitSpec
 from synod.model.unit_state import AUTO_RESTART, DOWN_STATES, UP_STATES
 
 LEASE_USEC: Final = Usec(5 * USEC_PER_SEC)
-"""The default lease, which is also the shortest allowed."""
+"""The shortest lease allowed, which gives the fastest takeover. It applies until a node has registered."""
+DEFAULT_LEASE_USEC: Final = Usec(11 * USEC_PER_SEC)
+"""The default of LeaseSec=: the shortest lease in whole seconds that outlasts an outage of 3 s, a pause of
+2 s and the restart of a hung agent, each with a margin (engine/fencing/lease.py)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

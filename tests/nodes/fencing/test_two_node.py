@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import Cluster
+from harness.cluster import Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab import fence
 from synod.lab.cluster import Lab
@@ -25,6 +25,7 @@ def booted(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         lab.up(nodes=2, release=request.param, deb=deb(), on_reset="boot")
         fence.install(lab, "TimeoutSec=6s")
         cluster = Cluster(lab, PAIR)
+        set_lease(cluster)
         first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
         assert "or two nodes with fence devices for each other" in first.stderr
         cluster.ok("node2", *first.stdout.split())

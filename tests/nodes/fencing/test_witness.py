@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from harness.cluster import Cluster
+from harness.cluster import Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab.cluster import Lab
 from tests.nodes.conftest import LABS, deb
@@ -26,6 +26,7 @@ def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     with Lab(f"{LABS}p{os.getpid()}") as lab:
         lab.up(nodes=3, release=request.param, deb=deb(), on_reset="boot")
         cluster = Cluster(lab, PAIR)
+        set_lease(cluster)
         first = cluster.run("node1", "synodctl", "init", "--name", "two", "--address", "10.77.0.1")
         assert first.returncode == 0
         assert "Failover needs three nodes, of which one may be a witness (--role witness)" in first.stderr

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import NODES, Cluster
+from harness.cluster import NODES, Cluster, set_lease
 from harness.witness.stamps import copies, install, overlaps
 from synod.lab.cluster import Lab
 from tests.nodes.conftest import LABS, deb
@@ -48,6 +48,7 @@ def trio(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         lab.up(nodes=3, release=request.param, packages=("etcd-server",), deb=deb(), on_reset="boot")
         start_etcd(lab, NODES)
         cluster = Cluster(lab)
+        set_lease(cluster)
         for node in NODES[:2]:
             configure(cluster, node)
         for node in NODES:

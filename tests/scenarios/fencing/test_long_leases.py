@@ -48,10 +48,10 @@ def test_a_pid_1_that_stands_still_for_long_keeps_its_node() -> None:
     assert (where(world, "db"), world["b"].boots, world["b"].services.runs(u("db"))) == ("b", 1, 1)
 
 
-def test_its_units_run_on_for_the_same_share_of_it() -> None:
+def test_its_units_run_on_for_longer() -> None:
     world = running()
     cut_off(world)
-    world.run(7 * SEC)
+    world.run(10 * SEC)
     assert where(world, "db") == "b"
     world.run(2 * SEC)
     assert where(world, "db") == ""

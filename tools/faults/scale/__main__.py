@@ -27,7 +27,7 @@ def main() -> int:
     )
     parser.add_argument("--units", type=command.positive, default=1000, help="how many run (default: 1000)")
     parser.add_argument("--load", type=int, default=0, help="busy loops beside the nodes (default: 0)")
-    parser.add_argument("--lease", default="", help="LeaseSec= of the nodes (default: that of synod.conf)")
+    parser.add_argument("--lease", default="", help="LeaseSec= of the nodes (default: 5)")
     return command.run(parser, _record)
 
 
@@ -35,7 +35,6 @@ def _record(options: argparse.Namespace) -> int:
     with boot("crowd", release=options.release, deb=options.deb) as cluster:
         for node in NODES if options.lease else ():
             cluster.lab.write(node, SETTINGS, f"[Cluster]\nLeaseSec={options.lease}\n")
-            cluster.ok(node, "systemctl", "restart", "synod.service")
         join_all(cluster)
         with busy(options.load):
             figures = {"load": options.load} | _run_all(Testbed(cluster, options.units, options.load))

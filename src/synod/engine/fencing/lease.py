@@ -10,7 +10,7 @@ ReadIndex). The holder counts the age of its lease from the time at which it *se
 delays can only make the lease look older, and clocks need not agree: they only have to run at nearly the
 same rate.
 
-With the default timing, these things happen at these ages:
+With the shortest lease, of 5 s, these things happen at these ages:
 
 - 0.5 s: the holder sends its next request.
 - 2 s (``stop_at``, the *stop age*): the lease is no longer *fresh*. context/lease_state.py lists the units
@@ -18,6 +18,8 @@ With the default timing, these things happen at these ages:
 - 4.75 s (``lease`` minus ``spare``): the watchdog resets the machine, if it is still armed.
 - 5.55 s (``takeover``), by the leader's clock: the leader may declare a node with a watchdog *fenced*, so
   that other nodes get its grants.
+
+With the default lease, of 11 s, the last three ages are 5.6 s, 10.75 s and 11.61 s.
 
 Leader. The leader counts a node's lease from its last reply to that node. The holder counts from an earlier
 time, so the lease expires for the holder first. A new leader has sent no replies yet. It counts every lease
@@ -37,14 +39,14 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from synod.base.ids import NodeName
-from synod.base.usec import USEC_PER_MSEC, Usec, sooner
+from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec, sooner
 from synod.engine.context.view import NodeView
 from synod.engine.protocol.messages import LeaseReply, LeaseRequest
 from synod.model.commands import NodeState
 from synod.model.rows import LEASE_USEC, NodeRow
 
 UNANSWERED_MAX: Final = 16
-"""Number of unanswered requests that are remembered. Older requests could not renew a default lease."""
+"""Number of unanswered requests that are remembered. A reply to an older request is ignored."""
 AHEAD_USEC: Final = Usec(10 * USEC_PER_MSEC)
 """How long before the leader's own renewal the other nodes renew; allows for a round trip and a late timer.
 
@@ -55,21 +57,37 @@ RENEW_USEC: Final = Usec(500 * USEC_PER_MSEC)
 SPARE_USEC: Final = Usec(250 * USEC_PER_MSEC)
 RESET_USEC: Final = Usec(500 * USEC_PER_MSEC)
 
+STOP_AGE_USEC: Final = Usec(2 * USEC_PER_SEC)
+STOP_AGE_PERCENT: Final = 60
+"""The share of a lease's extra length by which the stops begin later. The rest is for their stop jobs."""
+GRACE_PERMILLE: Final = 375
+"""The share of a lease's extra length for which its node may also be silent: 2.25 s by default."""
+HANG_USEC_MIN: Final = Usec(3 * USEC_PER_SEC)
+"""A shorter WatchdogSec= would restart an agent after a pause of 2 s, or under heavy load."""
+HANG_USEC_MAX: Final = Usec(10 * USEC_PER_SEC)
+"""WatchdogSec= of synod.service."""
+RESTART_USEC: Final = Usec(2500 * USEC_PER_MSEC)
+"""The time for the restart of an agent, with the age of the lease before it and the first renewal after it.
+"""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseTiming:
-    """The length of a lease, and the ages at which things happen. Times are in microseconds."""
+    """The length of a lease, and the times that follow from it. Times are in microseconds.
+
+    The log records each node's length, so all nodes compute the same times for that node.
+    """
 
     lease: Usec = LEASE_USEC
     """The length of the lease. At this age the watchdog has fired."""
     asked: Usec = LEASE_USEC
     """The length that this node requests when it registers (LeaseSec=)."""
     renew: Usec = RENEW_USEC
-    """The interval between two requests. A default lease reaches the stop age after four intervals."""
+    """The interval between two requests. The shortest lease reaches the stop age after four intervals."""
     spare: Usec = SPARE_USEC
     """How long before the lease's expiry the watchdog is set to fire: PID 1 may read a ping late."""
-    stop_percent: int = 40
-    """The share of the lease after which units begin to stop. The rest is for their stop jobs."""
+    stop_at_min: Usec = STOP_AGE_USEC
+    """The stop age of the shortest lease."""
     drift_percent: int = 1
     """The largest difference between the rates of two nodes' clocks."""
     reset: Usec = RESET_USEC
@@ -84,7 +102,28 @@ class LeaseTiming:
     @property
     def stop_at(self) -> Usec:
         """The age at which exclusive units begin to stop."""
-        return Usec(self.lease * self.stop_percent // 100)
+        return Usec(self.stop_at_min + self._extra * STOP_AGE_PERCENT // 100)
+
+    @property
+    def _extra(self) -> int:
+        return max(self.lease - LEASE_USEC, 0)
+
+    @property
+    def grace(self) -> Usec:
+        """The time by which the failure detector waits longer for this node than with the shortest lease."""
+        return Usec(self._extra * GRACE_PERMILLE // 1000)
+
+    @property
+    def restarts_hung_agent(self) -> bool:
+        """Whether the lease is long enough that PID 1 can replace a hung agent before it ends."""
+        return self.lease >= HANG_USEC_MIN + RESTART_USEC
+
+    @property
+    def hang(self) -> Usec:
+        """The time after which PID 1 restarts a hung agent. It grows with the pause that peers tolerate."""
+        if not self.restarts_hung_agent:
+            return HANG_USEC_MAX
+        return Usec(min(max(self.grace * 4 // 3, HANG_USEC_MIN), HANG_USEC_MAX))
 
     @property
     def takeover(self) -> Usec:
