@@ -112,7 +112,7 @@ GOLDEN: list[tuple[Command, str]] = [
         Fenced(node=A, boot="b1", proof=Proof.DEVICE, by=B, text="off", since=7),
         "970fa161a26231a6646576696365a162a36f666607",
     ),
-    (ReportDevices(node=A, targets=(B,)), "9310a16191a162"),
+    (ReportDevices(node=A, targets=(), auxiliary=(B,), timeout_usec=7), "9510a1619091a16207"),
     (SetAttribute(node=A, name="rack", value="r1"), "9414a161a47261636ba27231"),
     (ForgetFailures(unit=DB, node=A, count=3), "9415aa64622e73657276696365a16103"),
     (CloseLog(successor="etcd"), "9216a465746364"),

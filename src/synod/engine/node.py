@@ -280,8 +280,8 @@ class Node:
     ) -> None:
         components = self._components
         match event:
-            case events.DevicesLoaded(targets=targets):
-                components.reporter.set_devices(targets)
+            case events.DevicesLoaded():
+                components.reporter.set_devices(event)
             case events.Forged(text=text):
                 components.rogues.forged(text)
             case events.FenceReported(order=order, is_confirmed=is_confirmed, text=text):

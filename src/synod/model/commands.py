@@ -11,10 +11,13 @@ from typing import Final
 
 from synod.base.codec import Codec, MalformedError
 from synod.base.ids import Epoch, NodeName, UnitName
+from synod.base.usec import USEC_PER_SEC, Usec
 from synod.model.spec import UnitSpec
 
 COMMAND_BYTES_MAX: Final = 1 << 20
 """The maximum size of an encoded command: enough for a few thousand units, but a limit for a faulty peer."""
+FENCE_TIMEOUT_USEC: Final = Usec(20 * USEC_PER_SEC)
+"""The TimeoutSec= of a fence device that states none, and whose agent needs no more (synod.fence(5))."""
 
 
 class Desired(StrEnum):
@@ -306,10 +309,12 @@ class Fenced:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportDevices:
-    """Reports the nodes that ``node`` can fence."""
+    """Reports the nodes that ``node`` can fence. ``NodeRow`` describes the fields."""
 
     node: NodeName
     targets: tuple[NodeName, ...]
+    auxiliary: tuple[NodeName, ...] = ()
+    timeout_usec: int = FENCE_TIMEOUT_USEC
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

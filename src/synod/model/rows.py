@@ -15,10 +15,12 @@ from synod.model.attributes import (
     is_attribute_value,
 )
 from synod.model.commands import (
+    FENCE_TIMEOUT_USEC,
     Desired,
     NewGrant,
     NodeState,
     OneshotResult,
+    ReportDevices,
     RequestedRole,
     SetNode,
     StopReason,
@@ -306,7 +308,7 @@ class NodeRow:
     has_watchdog: bool = False
     """Whether this incarnation resets itself when its lease expires."""
     fences: tuple[NodeName, ...] = ()
-    """The nodes that this node can fence."""
+    """The nodes that this node can fence with a device that replaces their watchdog."""
     attributes: dict[str, str] = field(default_factory=dict)
     """The attributes set with ``synodctl set-attribute``. Built-in attributes are not included."""
     lease_usec: int = LEASE_USEC
@@ -315,6 +317,26 @@ class NodeRow:
     The value never shrinks. So a node that lags behind the log never relies on a longer lease than the other
     nodes wait for.
     """
+    auxiliary_fences: tuple[NodeName, ...] = ()
+    """The nodes for which this node has an auxiliary device, which cannot confirm every loss of a node.
+
+    The leader uses such a device, but it neither replaces a watchdog nor breaks the tie of two voters.
+    """
+    fence_timeout_usec: int = FENCE_TIMEOUT_USEC
+    """The longest TimeoutSec= of this node's fence devices."""
+
+    @property
+    def devices(self) -> ReportDevices:
+        """The last report of this node's fence devices."""
+        return ReportDevices(
+            node=self.name, targets=self.fences, auxiliary=self.auxiliary_fences,
+            timeout_usec=self.fence_timeout_usec,
+        )  # fmt: skip
+
+    def apply_devices(self, command: ReportDevices) -> None:
+        """Record the fence devices that the node reports."""
+        self.fences, self.auxiliary_fences = command.targets, command.auxiliary
+        self.fence_timeout_usec = command.timeout_usec
 
     def apply_set_node(self, command: SetNode) -> None:
         """Record the incarnation, the watchdog setting and the lease that the node reports."""

@@ -152,7 +152,7 @@ class ClusterState:
             case Fenced():
                 return self._fenced(command, index)
             case ReportDevices():
-                self.nodes[command.node].fences = command.targets
+                self.nodes[command.node].apply_devices(command)
                 return Change(nodes=(command.node,))
             case SetAttribute():
                 return self._set_attribute(command)

@@ -5,10 +5,12 @@ import pytest
 
 from synod.base.ids import NodeName
 from synod.base.messages import MessageId
+from synod.base.usec import Usec
 from synod.engine.fencing.watchdog import WATCHDOG
 from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.protocol.requests import ConfirmOff
 from synod.model.commands import NodeState
+from synod.sim.world import World
 from tests.scenarios.helpers import (
     SEC,
     cluster,
@@ -104,3 +106,41 @@ def test_a_node_whose_last_device_is_gone_arms_its_watchdog_before_announcing_it
     assert world["b"].services.show(WATCHDOG).active == "active"
     world["b"].power_cut()
     world.run_until(lambda: where(world, "db") == "c", "db runs on c", 8 * SEC)
+
+
+def report(world: World, fencer: str, behaviour: str, loaded: DevicesLoaded) -> None:
+    """Give a node the devices of a report, all with the same behaviour."""
+    world[fencer].devices.update(dict.fromkeys((*loaded.targets, *loaded.auxiliary), behaviour))
+    agent = world[fencer].agent
+    assert agent is not None
+    agent.step(loaded)
+    world.run(2 * SEC)
+
+
+@pytest.mark.parametrize("seconds", [5, 100])
+def test_the_leader_waits_for_a_device_as_long_as_its_timeout_says(seconds: int) -> None:
+    world = cluster(on("db", "b", "c"))
+    world.run(3 * SEC)
+    report(world, "c", "hangs", DevicesLoaded(targets=(NodeName("b"),), timeout_usec=Usec(seconds * SEC)))
+    systemctl(world, "a", "start", "db")
+    world["b"].power_cut()
+    world.run_until(lambda: state_of(world, "b") is NodeState.LOST, "b is lost", 30 * SEC)
+    world.run(seconds * SEC)
+    assert not any(said(machine, MessageId.FENCING_FAILED) for machine in world.machines.values())
+    world.run(5 * SEC)
+    assert any(said(machine, MessageId.FENCING_FAILED) for machine in world.machines.values())
+
+
+@pytest.mark.parametrize("behaviour", ["works", "fails"])
+def test_an_auxiliary_device_is_used_but_the_node_keeps_its_watchdog(behaviour: str) -> None:
+    world = cluster(on("db", "b", "c"))
+    world.run(3 * SEC)
+    report(world, "c", behaviour, DevicesLoaded(targets=(), auxiliary=(NodeName("b"),)))
+    systemctl(world, "a", "start", "db")
+    assert state(world).nodes[NodeName("b")].has_watchdog
+    assert world["b"].services.show(WATCHDOG).active == "active"
+    world.network.isolate(lambda name: name == "b", tuple(world.machines))
+    world.run_until(lambda: where(world, "db") == "c", "db runs on c", 30 * SEC)
+    (line,) = (text for machine in world.machines.values() for text in said(machine, MessageId.NODE_FENCED))
+    assert ("a fence device confirmed it" if behaviour == "works" else "its lease has expired") in line
+    assert not [alarm for _, alarm in state(world).alarms if "cannot be fenced" in alarm.text]

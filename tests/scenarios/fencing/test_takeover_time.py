@@ -6,7 +6,7 @@ import pytest
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import Usec
 from synod.engine.fencing.failure_detector import MISSED_USEC
-from synod.engine.fencing.fence import ANSWER_USEC
+from synod.engine.fencing.fence import REPLY_USEC
 from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.fencing.takeover_time import (
     COMMIT_USEC,
@@ -103,12 +103,12 @@ def test_a_unit_without_its_ticket_has_no_bound() -> None:
 def test_each_fence_device_may_have_to_be_waited_for() -> None:
     state = state_of(UnitSpec(unit=ONE))
     state.apply(ReportDevices(node=A, targets=(B,)), 10)
-    state.apply(ReportDevices(node=C, targets=(B,)), 11)
+    state.apply(ReportDevices(node=C, targets=(B,), timeout_usec=90 * SEC), 11)
     state.nodes[B].has_watchdog = False
     bound = bound_of(state, A, B, C)
     assert bound.slowest == B
     assert bound.worst is not None
-    assert 2 * ANSWER_USEC < bound.worst < 2 * ANSWER_USEC + 2 * SEC
+    assert 0 < bound.worst - (20 + 90) * SEC - 2 * REPLY_USEC < 2 * SEC
     # While the node has a watchdog, the lease gives the earlier proof.
     state.nodes[B].has_watchdog = True
     assert bound_of(state, A, B, C).worst == LEASE.takeover + 2 * SHORT_HEARTBEAT_TIMEOUT_USEC + COMMIT_USEC

@@ -156,10 +156,11 @@ def test_confirm_off_is_void_when_the_node_comes_back(world: World) -> None:
     assert word.is_done
 
 
-def test_without_its_device_a_pair_has_one_voter_again() -> None:
+@pytest.mark.parametrize("auxiliary", [(), (A,)])
+def test_without_its_device_a_pair_has_one_voter_again(auxiliary: tuple[NodeName, ...]) -> None:
     world = pair()
     agent = world[B].agent
     assert agent is not None
     world[B].devices.clear()
-    agent.step(DevicesLoaded(targets=()))
+    agent.step(DevicesLoaded(targets=(), auxiliary=auxiliary))
     becomes(world, lambda: len(voters(world)) == 1, "one vote is enough")

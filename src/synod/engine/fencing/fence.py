@@ -22,8 +22,13 @@ from synod.model.state import ClusterState
 
 RETRY_USEC: Final = Usec(5 * USEC_PER_SEC)
 """The pause after every device has failed."""
-ANSWER_USEC: Final = Usec(60 * USEC_PER_SEC)
-"""The timeout of a fence request. Slow devices take half a minute."""
+REPLY_USEC: Final = Usec(3 * USEC_PER_SEC)
+"""After a device's TimeoutSec=: the time to kill its fence agent and to deliver the result."""
+
+
+def request_timeout(fencer: NodeRow) -> Usec:
+    """Return how long the leader waits for the result of a fence request to a node."""
+    return Usec(fencer.fence_timeout_usec + REPLY_USEC)
 
 
 def hint(name: NodeName) -> str:
@@ -103,7 +108,7 @@ class Fencing:
     def _send(self, name: NodeName, row: NodeRow, attempts: _Attempts, fencer: NodeName) -> None:
         self._count += 1
         attempts.order, attempts.fencer = self._count, fencer
-        attempts.until = Usec(self._view.now + ANSWER_USEC)
+        attempts.until = Usec(self._view.now + request_timeout(self._view.state.nodes[fencer]))
         attempts.tried[fencer] = None
         order = FenceOrder(order=attempts.order, target=name, boot=row.boot)
         if fencer == self._view.me:
@@ -116,7 +121,9 @@ class Fencing:
         self._view.outbox.report(
             MessageId.FENCING_FAILED, PRIORITY_ERROR, f"Fencing '{name}' failed, retrying: {text}."
         )
-        self._alarm(name, attempts, text)
+        row = self._view.state.nodes.get(name)
+        if row is None or not row.has_watchdog or row.state is not NodeState.LOST:
+            self._alarm(name, attempts, text)  # otherwise the expiry of the lease will be the proof
 
     def _alarm(self, name: NodeName, attempts: _Attempts, text: str) -> None:
         """Raise an alarm that explains why a node's units stay down; once for each reason."""
@@ -202,5 +209,5 @@ def _fencers(state: ClusterState, target: NodeName) -> list[NodeName]:
     return sorted(
         name
         for name, row in state.nodes.items()
-        if target in row.fences and name != target and row.state is NodeState.ONLINE
+        if target in row.fences + row.auxiliary_fences and name != target and row.state is NodeState.ONLINE
     )

@@ -18,7 +18,7 @@ from typing import Final
 from synod.base.ids import NodeName, UnitName
 from synod.base.usec import USEC_PER_MSEC, Usec
 from synod.engine.fencing.failure_detector import SILENT_USEC
-from synod.engine.fencing.fence import ANSWER_USEC
+from synod.engine.fencing.fence import request_timeout
 from synod.engine.fencing.lease import LeaseTiming
 from synod.engine.fencing.two_node import FENCING_DELAY_USEC
 from synod.log.protocol.quorum import majority
@@ -120,10 +120,10 @@ def _proof(state: ClusterState, node: NodeName, lease: LeaseTiming, *, leadershi
     after two timeouts. Until then the leadership may move to a voter that has not noticed yet, and that
     voter counts the lease again. ``leadership`` is the duration of an election that has to come first.
     """
-    devices = sum(1 for row in state.nodes.values() if node in row.fences)
+    devices = [row for row in state.nodes.values() if node in row.fences + row.auxiliary_fences]
     missed = 2 * _heartbeat_timeout(state)
     if devices and not state.nodes[node].has_watchdog:
-        return Usec(max(leadership, missed) + SILENT_USEC + devices * ANSWER_USEC)
+        return Usec(max(leadership, missed) + SILENT_USEC + sum(map(request_timeout, devices)))
     return max(leadership, Usec(missed + lease.of(state.nodes[node]).takeover))
 
 

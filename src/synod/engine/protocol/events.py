@@ -12,6 +12,7 @@ from synod.gossip.members import Status
 from synod.gossip.messages import Attributes
 from synod.log.protocol.events import Answered
 from synod.log.protocol.messages import Message
+from synod.model.commands import FENCE_TIMEOUT_USEC
 from synod.model.spec import UnitSpec
 from synod.model.unit_state import LocalUnit
 
@@ -181,6 +182,10 @@ class DevicesLoaded:
     """The nodes for which this node has a fence device, sent at startup and after every change."""
 
     targets: tuple[NodeName, ...]
+    auxiliary: tuple[NodeName, ...] = ()
+    """Further nodes, whose device does not replace their watchdog."""
+    timeout_usec: Usec = FENCE_TIMEOUT_USEC
+    """The longest time for which a Fence effect may run."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

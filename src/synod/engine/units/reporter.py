@@ -11,11 +11,12 @@ in a single entry, except that those for which another unit may be waiting are p
 from collections.abc import Mapping
 from typing import Final
 
-from synod.base.ids import NodeName, UnitName
+from synod.base.ids import UnitName
 from synod.base.usec import USEC_PER_MSEC, USEC_PER_SEC, Usec
 from synod.engine.context.proposals import Proposals
 from synod.engine.context.view import NodeView
 from synod.engine.dependencies.conflicts import is_contested
+from synod.engine.protocol.events import DevicesLoaded
 from synod.engine.units.per_node import PerNodeController
 from synod.model.adoption import UNHEARD
 from synod.model.commands import (
@@ -50,7 +51,7 @@ class Reporter:
         self._per_node = per_node
         self._oneshot_results = per_node.oneshot_results
         self._lease = lease
-        self._devices: tuple[NodeName, ...] | None = None
+        self._devices: ReportDevices | None = None
         """Nodes that this node can fence; None until its devices have been queried."""
         self._is_registering = False
         self._is_reporting = False
@@ -77,9 +78,12 @@ class Reporter:
         """Whether this node can report on its units: it is registered and has read them."""
         return self._view.is_current and self._view.are_units_read
 
-    def set_devices(self, targets: tuple[NodeName, ...]) -> None:
+    def set_devices(self, loaded: DevicesLoaded) -> None:
         """Record the nodes for which this node has a fence device."""
-        self._devices = targets
+        self._devices = ReportDevices(
+            node=self._view.me, targets=loaded.targets, auxiliary=loaded.auxiliary,
+            timeout_usec=loaded.timeout_usec,
+        )  # fmt: skip
 
     def register_again(self) -> None:
         """Treat the state as a replay until a new registration of this agent is applied."""
@@ -191,14 +195,14 @@ class Reporter:
 
     def _report_devices(self) -> None:
         view = self._view
-        if self._devices is None or self._is_reporting or view.state.nodes[view.me].fences == self._devices:
+        if self._devices is None or self._is_reporting or view.state.nodes[view.me].devices == self._devices:
             return
         self._is_reporting = True
 
         def settled(_: Change | None) -> None:
             self._is_reporting = False
 
-        self._proposals.put(ReportDevices(node=view.me, targets=self._devices), settled)
+        self._proposals.put(self._devices, settled)
 
     def unit_seen(self, unit: UnitName) -> None:
         """Queue a unit's state for the next report, unless the state could not be read from PID 1."""
